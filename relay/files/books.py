@@ -31,7 +31,7 @@ from relay.model.tickers import Ticker
 from relay.model.times import format_ns
 from relay.model.venues import exchange_of_venue
 
-__all__ = ["SILENCE_MAX_NS", "BookReader", "misdated_counts", "problem_counts"]
+__all__ = ["CONTINUED_BOOKS", "SILENCE_MAX_NS", "BookReader", "misdated_counts", "problem_counts"]
 
 _SIDES = ("bids", "asks")
 _BAD_NEIGHBOR_FLAGS = ("is_after_bad", "is_before_bad")
@@ -50,9 +50,12 @@ _TRUNCATED_LEVELS_MIN = 20
 
 Files do not state whether a snapshot was truncated, but no feed is truncated to so few levels.
 """
+_JUDGED_UPDATES_MIN = 5
+_CONSECUTIVE_SHARE_MIN = 0.75
 _WIDEN_NS = 10**9
 """The minimum interval between extensions of the book's known price range, since each stores a snapshot."""
-_ROUTINE_COUNTS = ("book snapshots", "book refreshed", "checksums that agree")
+CONTINUED_BOOKS = "books that continue an earlier file"
+_ROUTINE_COUNTS = (CONTINUED_BOOKS, "book snapshots", "book refreshed", "checksums that agree")
 
 
 def misdated_counts(journal: BookJournal) -> Counter[str]:
@@ -85,6 +88,7 @@ class BookReader:
         self._facts = facts_of(ticker.exchange)
         self._follows_delta = False
         self._sequence: int | None = None
+        self._has_consecutive_ids: bool | None = None
         self._swept = UNBOUNDED
         self._swept_from = UNBOUNDED
         self._widened_ns = 0
@@ -148,7 +152,7 @@ class BookReader:
     def _apply_level_rows(self, rows: pa.Table) -> Iterator[int]:
         times, received, is_whole = (rows[name].to_numpy() for name in ("time", "clock", "is_snapshot"))
         is_cut = (np.diff(received) != 0) | np.diff(is_whole)
-        sequences, previous = (_column_to_numpy(rows, name) for name in ("sequence", "previous"))
+        sequences, previous = self._ids(rows, is_whole)
         starts = [0, *(np.flatnonzero(is_cut | (np.diff(sequences) != 0)) + 1).tolist()]
         sides = pc.if_else(rows["side"], ',["bid","', ',["ask","')
         texts = pc.binary_join_element_wise(sides, rows["price"], '","', rows["amount"], '"]', "")
@@ -164,7 +168,8 @@ class BookReader:
             is_damaged = (is_after_bad or is_before_bad) and self._may_lack_a_row(time_ns)
             if is_after_bad or is_damaged:
                 self._invalidate_book("a bad row", received_ns)
-            if self._follows_delta and not is_snapshot and before >= 0 and self._sequence not in (-1, before):
+            # Rows of one update may have several times of receipt.
+            if not is_snapshot and (sequence < 0 or sequence != self._sequence) and self._skips_an_update(before):
                 self._invalidate_book("a missing update", received_ns)
             if not is_snapshot:
                 self._apply_delta(changes, time_ns, received_ns)
@@ -178,6 +183,31 @@ class BookReader:
             self._follows_delta = not is_snapshot
             self._sequence = sequence
             yield received_ns
+
+    def _ids(self, rows: pa.Table, is_snapshot: Any) -> tuple[Any, Any]:
+        """Return the last id of each row's update, and the id that must precede the update; -1 if there is none.
+
+        A file without previous ids shows a loss only if its ids are consecutive, which its first updates decide.
+        """
+        sequences, lasts, firsts, previous = (
+            _column_to_numpy(rows, name) for name in ("sequence", "last", "first", "previous")
+        )
+        sequences = np.where(lasts >= 0, lasts, sequences)
+        firsts = np.where(firsts >= 0, firsts, sequences)
+        if self._has_consecutive_ids is None:
+            starts = np.flatnonzero((np.diff(sequences, prepend=-1) != 0) & ~is_snapshot)
+            if len(starts) >= _JUDGED_UPDATES_MIN:
+                are_next = firsts[starts[1:]] == sequences[starts[:-1]] + 1
+                self._has_consecutive_ids = bool(are_next.mean() >= _CONSECUTIVE_SHARE_MIN)
+        if self._has_consecutive_ids:
+            previous = np.where(previous >= 0, previous, firsts - 1)
+        return sequences, previous
+
+    def _skips_an_update(self, previous: int) -> bool:
+        if previous < 0 or self._sequence is None or self._sequence < 0:
+            return False
+        # A snapshot's id may lie inside the update that follows it.
+        return previous != self._sequence if self._follows_delta else previous > self._sequence
 
     def _apply_delta(self, changes: bytes, time_ns: int, received_ns: int) -> None:
         journal = self._journal

@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+import ast
 import base64
 import json
 import re
@@ -58,7 +59,19 @@ def parse_line(line: bytes) -> CaptureLine | None:
     if (found := _LINE.match(line)) is None:
         return None
     time_ns = int(found[3]) * 10**9 + int((found[4] or b"").ljust(9, b"0")[:9])
-    return CaptureLine((found[1] or b"").decode(), found[2] or b"", time_ns, line[found.end() :])
+    text = line[found.end() :]
+    if text.startswith((b"b'", b'b"')):
+        text = _from_bytes_literal(text)
+    return CaptureLine((found[1] or b"").decode(), found[2] or b"", time_ns, text)
+
+
+def _from_bytes_literal(text: bytes) -> bytes:
+    """Return a binary frame that cryptofeed has written as Python prints it, such as ``b'{"ty":"trade"}'``."""
+    try:
+        data = ast.literal_eval(text.decode("ascii").strip())
+    except (ValueError, SyntaxError, RecursionError, MemoryError):
+        return text
+    return encode_message_line(data) if isinstance(data, bytes) else text
 
 
 def encode_message_line(data: bytes) -> bytes:

@@ -68,6 +68,11 @@ class ColumnPlan:
     zone: str = ""
 
     @property
+    def known_layout(self) -> Layout:
+        """The layout's row in ``LAYOUTS``; one without any property if the columns were found by their names."""
+        return next((one for one in LAYOUTS if one.name == self.layout), Layout(self.layout, ""))
+
+    @property
     def data_kind(self) -> str:
         """What the file holds: ``bars``, ``trades`` or the name of another kind."""
         return self.kind if self.form is None else self.form.kind.name
@@ -133,7 +138,7 @@ def _build_column_plans(
     if header is None:
         plans = [
             _build_column_plan(name, _merge_roles(roles, given), names)
-            for name, roles in _matching_layouts(names, sample)
+            for name, roles in _matching_layouts(names, sample, ticker)
         ]
         is_whole = _kind_from_roles(given) == "trades" or (
             _kind_from_roles(given) and given.keys() & {"volume", "quote_volume"}
@@ -203,12 +208,12 @@ def _column_position(name: str, names: Sequence[str]) -> int | None:
     raise SettingsError(f"expected a column named {name!r}, found {listed(names)}")
 
 
-def _matching_layouts(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
+def _matching_layouts(names: Sequence[str], sample: Sample, ticker: Ticker) -> list[tuple[str, _Roles]]:
     """Return the layouts of the file's width, ignoring pandas' row numbers and a trailing separator."""
     skip = int(len(sample[0]) > 1 and list(sample[0]) == [str(n) for n in range(len(sample[0]))])
     found: dict[str, _Roles] = {}
     for start, end in dict.fromkeys([(0, len(names)), (skip, len(names) - (not sample[-1]))]):
-        for layout in LAYOUTS:
+        for layout in (one for one in LAYOUTS if one.suits(ticker)):
             width = layout.roles.count(",") + 1
             if not layout.kind and "=" not in layout.roles and width - layout.optional <= end - start <= width:
                 roles = {
@@ -230,9 +235,8 @@ def _layout_from_header(
     def has(name: str) -> bool:
         return name in header if len(name) == 1 else normalize_column_name(name) in normal
 
-    layouts = (
-        one for one in LAYOUTS if not one.kind and "=" in one.roles and all(map(has, re.findall(r"=(\w+)", one.roles)))
-    )
+    named = (one for one in LAYOUTS if not one.kind and "=" in one.roles and one.suits(ticker))
+    layouts = (one for one in named if all(map(has, re.findall(r"=(\w+)", one.roles))))
     layout = next(layouts, None)
     if layout is None or "maker_side" not in layout.roles or given.keys() & SIDES.keys():
         return layout

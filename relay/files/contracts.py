@@ -50,6 +50,8 @@ _RELABELLED_NS = 1_782_345_600 * 10**9
 """From 25 June 2026 on, a row of Binance's USD-M metrics holds the state five minutes after its label. Those of COIN-M
 always did (binance/binance-public-data#491)."""
 _METRICS_NS = 300 * 10**9
+_METRICS_DELAY_MAX_NS = 30 * 10**9
+"""Some rows of autumn 2024 are stamped up to 5 s after their five minutes."""
 _ALL_LIQUIDATIONS_NS = 1_740_528_000 * 10**9
 """26 February 2025, from when Tardis records all of Bybit's liquidations (tardis-node, mappers/index.ts)."""
 _JUDGED_IDS_MIN = 10
@@ -321,7 +323,11 @@ def _halve_values(values: pa.Array) -> pa.Array:
 
 
 def _adjust_binance_metrics(ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:
-    times = rows["time"]
+    delays_ns = pc.subtract(rows["time"], pc.multiply(pc.divide(rows["time"], _METRICS_NS), _METRICS_NS))
+    delays_ns = pc.if_else(pc.less_equal(delays_ns, _METRICS_DELAY_MAX_NS), delays_ns, 0)
+    if pc.any(pc.greater(delays_ns, 0)).as_py():
+        note("rows that are stamped a few seconds late are stored at the start of their five minutes")
+    times = pc.subtract(rows["time"], delays_ns)
     is_inverse = ticker.settle_asset == ticker.base
     # The last file before the relabelling ends with a midnight row that is still labelled in the old way.
     is_old_file = (

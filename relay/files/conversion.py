@@ -26,15 +26,27 @@ from relay.files.cells.sides import make_sale_amounts_positive
 from relay.files.cells.times import TimeParser
 from relay.files.layouts import REQUIRED, SIDES, TAKER_FLAGS
 from relay.files.rows import check_rows, union_of_masks
-from relay.files.source import BadCellError
+from relay.files.source import MARKED_LIQUIDATIONS, BadCellError
 
-__all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "ZERO_TRADES", "Batch", "Converter", "is_text", "refuse_nulls"]
+__all__ = [
+    "FAULT",
+    "OTHER_VOLUME",
+    "PARTIAL_BARS",
+    "PARTIAL_TRADES",
+    "ZERO_TRADES",
+    "Batch",
+    "Converter",
+    "is_text",
+    "refuse_nulls",
+]
 
 PARTIAL_BARS = "bars with an empty price or volume"
 PARTIAL_TRADES = "trades with an empty price or amount"
 ZERO_TRADES = "trades with the amount 0"
 FAULT = "fault"
 """The role of the column that says why a row has no cells."""
+OTHER_VOLUME = "other_volume"
+"""The role of a second volume that is not stored. Its cells stay as they are, and serve only to check the first."""
 _Columns = dict[str, pa.Array]
 
 
@@ -96,7 +108,7 @@ class Converter:
         Raises:
             SettingsError: a value is ambiguous, and the user must pass an option to resolve it.
         """
-        roles = batch.columns.keys() - {"order", "symbol", "clock", "time", FAULT}
+        roles = batch.columns.keys() - {"order", "symbol", "clock", "time", FAULT, OTHER_VOLUME}
         self.parse_times(batch)
         for role in sorted(roles):
             self._step(batch, role, partial(self._convert_column, role))
@@ -128,6 +140,8 @@ class Converter:
 
     def parse_times(self, batch: Batch) -> None:
         """Convert only the batch's times."""
+        if FAULT in batch.columns and batch.columns[FAULT].null_count < len(batch.columns[FAULT]):
+            batch.skip(pc.equal(batch.columns[FAULT], MARKED_LIQUIDATIONS), MARKED_LIQUIDATIONS)
         if (faults := batch.columns.pop(FAULT, None)) is not None and faults.null_count < len(faults):
             batch.reject(pc.indices_nonzero(faults.is_valid()).to_pylist(), lambda at: faults[at].as_py())
         self._step(batch, "time", lambda one: self.times.parse(one["time"], one["order"], one.get("clock")))

@@ -195,6 +195,8 @@ class _ColumnPlanDetector:
             is_meant = is_given or (one.kind.name == self._named_kind and not one.form.role_in_open)
             if is_meant and self._fits_form(one):
                 return [self._plan(one)]
+            if not self._options.columns and self._fits_form(one) and self._plan(one).known_layout.exchange:
+                return [self._plan(one)]
         plans = self._bar_or_trade_plans()
         candles = [plan for plan in plans if plan.kind == "bars"]
         if candles and self._are_non_trade_candles(candles[0].positions):

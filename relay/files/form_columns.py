@@ -85,7 +85,7 @@ def form_roles(
     layout = Layout("given", "")
     roles: dict[str, int | None] = {}
     if not options.columns or "=" in options.columns:
-        layout = _choose_layout(one, header, len(names), options)
+        layout = _choose_layout(one, header, len(names), ticker, options)
         if header is not None and (not layout.roles or "=" in layout.roles):
             roles = _roles_from_header(one, header, sample, ticker, given)
         if layout.roles:
@@ -113,7 +113,9 @@ def _parse_role_name(one: KindForm, name: str) -> str:
     return role
 
 
-def _choose_layout(one: KindForm, header: Sequence[str] | None, width: int, options: ReadOptions) -> Layout:
+def _choose_layout(
+    one: KindForm, header: Sequence[str] | None, width: int, ticker: Ticker, options: ReadOptions
+) -> Layout:
     if options.layout:
         layout = named_layout(options.layout)
         if layout.kind != one.kind.name:
@@ -121,7 +123,7 @@ def _choose_layout(one: KindForm, header: Sequence[str] | None, width: int, opti
         return layout
     normal = set(map(normalize_column_name, header or ()))
     for layout in LAYOUTS:
-        if layout.kind != one.kind.name:
+        if layout.kind != one.kind.name or not layout.suits(ticker):
             continue
         if "=" in layout.roles:
             is_fitting = all(

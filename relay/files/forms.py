@@ -16,7 +16,7 @@ __all__ = ["FORMS", "FORM_NAMES", "LIST_NAMES", "TIME_ALIASES", "KindForm", "pla
 TIME_ALIASES: Final = ("transactiontime", "createtime", "exchangetime", "eventtime")
 """Names of the time column that are used if a file has none of the usual names."""
 _SHARED = (
-    ColumnRole("received", CellType.TIME, "receivedns localtimestamp receivedat receipttimestamp"),
+    ColumnRole("received", CellType.TIME, "receivedns localtimestamp receivedat receivedtime receipttimestamp"),
     ColumnRole("number", CellType.INTEGER),
     ColumnRole("exchange", CellType.TEXT),
 )

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from relay.files.forms import FORM_NAMES, plain_name
+from relay.model.tickers import Ticker
 
 __all__ = [
     "ALIASES",
@@ -23,16 +24,16 @@ __all__ = [
 ]
 
 _ALIASES = {
-    "time": "timens timeopen timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime "
-    "starttime start transacttime tradetime tsevent ts t datetime time date gmttime "
+    "time": "timens timeopen candledatetime timestamp unix unixtimestamp unixtime epoch opentime opentimestamp "
+    "klineopentime starttime start transacttime tradetime tsevent ts t datetime time date gmttime "
     "localtime timeperiodstart createdtime mts datum",
     "clock": "time zeit uhrzeit hour",
     "symbol": "ticker symbol pair productid market instrument instrumentid instrumentname instid s",
-    "id": "tradenumber tradeseq tradeid aggtradeid aggregatetradeid id tid a",
+    "id": "tradenumber tradeseq tradeid aggtradeid aggregatetradeid sequentialid id tid a",
     "price": "price tradeprice p px",
-    "amount": "basevolume baseqty amount size qty quantity volume vol q sz",
-    "quote_amount": "quoteamount quoteqty quotequantity",
-    "side": "side takerside aggressorside aggressor direction buysell",
+    "amount": "basevolume baseqty sizebase amount size qty quantity volume vol tradevolume q sz",
+    "quote_amount": "quoteamount quoteqty quotequantity volumequote",
+    "side": "side takerside aggressorside aggressor direction buysell askbid",
     "maker_side": "makerside",
     "taker_buy": "takerbuy istakerbuy isbuy",
     "buyer_maker": "isbuyermaker buyermaker buyerismaker wasthebuyerthemaker m",
@@ -46,12 +47,12 @@ _ALIASES = {
     "received_us": "localtimestamp receipttimestamp",
     "backfill": "backfill",
     "sequence": "sequence",
-    "open": "open openprice priceopen o",
+    "open": "open openprice openingprice priceopen o",
     "high": "high highprice pricehigh h",
     "low": "low lowprice pricelow l",
     "close": "close closeprice priceclose closelast c last",
-    "volume": "basevolume baseassetvolume volumefrom volume vol volumetraded realvolume v amount",
-    "quote_volume": "quotevolume quoteassetvolume volumeto volumecurrency turnover",
+    "volume": "basevolume baseassetvolume volumefrom volume vol volumetraded realvolume candleacctradevolume v amount",
+    "quote_volume": "quotevolume quoteassetvolume volumeto volumecurrency turnover candleacctradeprice",
     "trades": "trades count numtrades numberoftrades tradecount tradescount",
     "buy_volume": "buyvolume takerbuyvolume takerbuybasevolume takerbuybaseassetvolume",
     "sell_volume": "sellvolume",
@@ -99,8 +100,12 @@ class Layout:
         roles: the role of each column in order, ``-`` to ignore one; or ``role=name`` pairs for a file with a header.
         optional: how many trailing columns may be absent.
         time_digits: the possible lengths of its integer times, if the source always uses one unit.
-        kind: the data kind, unless it is bars or trades. Without a header, the file's name must show it too.
+        kind: the data kind, unless it is bars or trades. Without a header, the file's name or ``exchange`` must
+            show it too.
         zone: the time zone of times that have none.
+        exchange: only a ticker of this exchange suggests the layout, because its columns say too little.
+        of_contracts: likewise, only a contract does.
+        is_signed: sales have negative amounts.
     """
 
     name: str
@@ -109,6 +114,13 @@ class Layout:
     time_digits: tuple[int, ...] = ()
     kind: str = ""
     zone: str = ""
+    exchange: str = ""
+    of_contracts: bool = False
+    is_signed: bool = False
+
+    def suits(self, ticker: Ticker) -> bool:
+        """Return whether a file of a ticker may have this layout although ``--layout`` does not name it."""
+        return self.exchange in ("", ticker.exchange) and (bool(ticker.settle) or not self.of_contracts)
 
 
 _SECOND_DIGITS = (9, 10)
@@ -126,6 +138,17 @@ LAYOUTS: Final = (
     Layout("freqtrade-trades", "time,id,-,side,price,amount,-"),
     Layout("bybit-klines", "time,open,high,low,close,volume,quote_volume", 0, _SUBSECOND_DIGITS),
     Layout("gate-trades", "time,id,price,amount,side", 0, _SECOND_DIGITS),
+    Layout(
+        "gate-contract-trades",
+        "time,id,price,amount",
+        0,
+        _SECOND_DIGITS,
+        exchange="GATE",
+        of_contracts=True,
+        is_signed=True,
+    ),
+    Layout("gate-candles", "time,volume,close,high,low,open", 0, _SECOND_DIGITS, exchange="GATE"),
+    Layout("mexc-candles", "time=open_time,volume=volume,quote_volume=amount", exchange="MEXC"),
     Layout("metatrader", "time,clock,open,high,low,close,volume"),
     Layout("binance-stream-trades", "id=t,time=T,price=p,amount=q,buyer_maker=m"),
     Layout("coinbase-trades", "id=trade_id,time=time,price=price,amount=size,maker_side=side"),
@@ -135,6 +158,7 @@ LAYOUTS: Final = (
     Layout("binance-bookticker", "sequence,bid_price,bid_amount,ask_price,ask_amount,time,-", kind="quote"),
     Layout("binance-fundingrate", "time,interval_hours,rate", kind="funding"),
     Layout("deribit-funding", "time=timestamp,rate=interest_1h", kind="funding"),
+    Layout("gate-funding", "time,rate", kind="funding", exchange="GATE", of_contracts=True),
     Layout("freqtrade-funding", "time,rate,-,-,-,-", kind="funding"),
     Layout("binance-metrics", "time=create_time,amount=sum_open_interest", kind="openinterest", zone="UTC"),
     Layout("binance-liquidations", "price=average_price,amount=accumulated_fill_quantity", kind="liquidation"),

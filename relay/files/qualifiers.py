@@ -108,6 +108,9 @@ def qualifier_warnings(
 ) -> Iterator[str]:
     """Yield a warning for each unread column that may change the meaning of others, unless an option resolves it."""
     unread = [(name, sample[at]) for at, name in enumerate(header) if at not in plan.positions.values()]
+    if "candle_acc_trade_volume" in header:
+        # In Upbit's candles, the unit is their length in minutes.
+        unread = [(name, cells) for name, cells in unread if name != "unit"]
     qualifiers = (_LATE_STATE_QUALIFIER,) if plan.is_export else _QUALIFIERS
     for one in qualifiers:
         is_settled = any(name in plan.stated or getattr(options, name, "") for name in one.settled_by)

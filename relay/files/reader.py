@@ -21,7 +21,7 @@ from relay.files.cells.clock_changes import ClockChanges, find_clock_changes
 from relay.files.cells.numbers import clean_text_cells, decimal_mark
 from relay.files.cells.sides import POSITIVE, side_words
 from relay.files.cells.times import TimeParser, check_zone, find_clock_digits, find_date_order
-from relay.files.columns import ColumnPlan, listed
+from relay.files.columns import ColumnPlan, listed, roles_by_name
 from relay.files.contracts import (
     adjust_to_feed,
     are_ids_counted,
@@ -32,7 +32,7 @@ from relay.files.contracts import (
     resembles_ticker,
     strip_contract_suffix,
 )
-from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
+from relay.files.conversion import FAULT, OTHER_VOLUME, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.files.detection import ambiguous_kind_error, detect_column_plans
 from relay.files.formats.containers import open_raw_table
 from relay.files.layouts import REQUIRED, SIDES
@@ -55,6 +55,7 @@ from relay.files.units import ListedContract, VolumeUnit, is_all_zero
 from relay.model.evidence import COUNTED_NUMBERS
 from relay.model.exchanges import facts_of
 from relay.model.kinds.form import CellType
+from relay.model.kinds.registry import QUOTE
 from relay.model.market_names import is_name_of_market
 from relay.model.periods import SECOND_NS, parse_period
 from relay.model.tickers import Ticker
@@ -107,6 +108,7 @@ class MarketFile:
         self._periods: set[int] = set()
         self._markets: dict[str, bool] = {}
         self._similar_symbol = ""
+        self._other_volume: int | None = None
         self.ends_with_bad_row = False
         with self._errors_with_path():
             self._open()
@@ -155,6 +157,8 @@ class MarketFile:
                         last = times[-1:]
                     yield rows
             self._check_markets(self._markets)
+            if self._unit is not None:
+                self._unit.check_swapped(skips_bad_rows=self._skips_bad_rows)
             if self.bad_rows.count and not (count and self._skips_bad_rows):
                 raise self.bad_rows.error(count)
             self.skipped += Counter({BAD_ROWS: self.bad_rows.count})
@@ -239,11 +243,22 @@ class MarketFile:
                 listed=self._contract,
             )
             self._unit.check_listed_size(first.columns)
+            self._other_volume = self._unread_volume_position(sample)
+            self._unit.reject_swapped(first)
             self._unit.apply(first.columns)
         elif not options.kind and not self.plan.is_export:
             self._check_density(times)
         if "symbol" in self.source.facts:
             self._check_markets({self.source.facts["symbol"]: self._is_selected_market(self.source.facts["symbol"])})
+
+    def _unread_volume_position(self, sample: list[list[str]]) -> int | None:
+        """Return the column of a file's second volume, if ``--columns`` has left it without a role."""
+        role = "volume" if self.plan.kind == "bars" else "amount"
+        if self.source.header is None or f"quote_{role}" in self.plan.positions:
+            return None
+        usual = roles_by_name(self.source.header, sample, self._ticker, {})
+        volumes = (usual.get(role), usual.get(f"quote_{role}"))
+        return next((at for at in volumes if at is not None and at not in self.plan.positions.values()), None)
 
     def _with_file_metadata(self, options: ReadOptions) -> ReadOptions:
         """Fill in the options that the user has left out from the file's metadata."""
@@ -279,6 +294,7 @@ class MarketFile:
                 errors.append(f"; as {plan.layout}: {error}")
         self.notes = notes
         fitting = [one for one in fitting if one[1].bad.count == min(batch.bad.count for _, batch in fitting)]
+        fitting = [one for one in fitting if one[0].known_layout.exchange] or fitting
         if fitting and all(batch.columns == fitting[0][1].columns for _, batch in fitting):
             return fitting[0][0]
         found = " and ".join(plan.layout for plan, _ in fitting) or "no layout"
@@ -295,8 +311,9 @@ class MarketFile:
         if "id" in positions:
             self._check_ids(positions, sample[positions["id"]], is_stated="id" in plan.stated)
         self.plan = replace(plan, positions=positions)
-        if plan.form is not None and "symbol" in positions:
-            self._accept_similar_symbol(sample[positions["symbol"]])
+        symbols = sample[positions["symbol"]] if "symbol" in positions else []
+        if plan.form is not None or set(symbols) == {self._ticker.base}:
+            self._accept_similar_symbol(symbols)
         numbers = (head[positions[role]] for role in self._number_roles() if role in positions)
         cells = (
             cell
@@ -390,7 +407,8 @@ class MarketFile:
         if self._options.volume_unit and is_all_zero(batch.columns["amount"] for batch in self._batches()):
             converter.keeps_empty = True
         # A few negative amounts among many are bad rows, not sales.
-        converter.is_signed = buy.lower() == POSITIVE or 10 * sum(cell[0] == "-" for cell in amounts) > len(amounts)
+        has_many_signs = 10 * sum(cell[0] == "-" for cell in amounts) > len(amounts)
+        converter.is_signed = buy.lower() == POSITIVE or has_many_signs or plan.known_layout.is_signed
         converter.sign_gives_side = converter.is_signed and role is None and "side" not in plan.stated
         if converter.sign_gives_side:
             self._add_note("a negative amount is read as a sale, a positive one as a purchase")
@@ -449,6 +467,8 @@ class MarketFile:
 
     def _batches(self) -> Iterator[Batch]:
         roles = self.plan.positions | ({FAULT: self.source.width} if self.source.has_faults else {})
+        if self._other_volume is not None:
+            roles[OTHER_VOLUME] = self._other_volume
         positions = sorted(set(roles.values()))
         rows_before = 0
         for columns in self.source.batches(positions):
@@ -460,6 +480,10 @@ class MarketFile:
         first = next((role for role in self._number_roles() if role in cells), "time")
         if self.source.header and is_text(cells[first]):
             batch.skip(pc.equal(cells[first], self.columns[first]), "repeated headers")
+        if self.plan.data_kind == QUOTE.name and (absent := facts_of(self._ticker.exchange).absent_quote):
+            for role in cells.keys() & self._number_roles():
+                is_absent = pc.match_substring_regex(batch.columns[role].cast(pa.string()), absent)
+                batch.columns[role] = pc.if_else(is_absent, None, batch.columns[role])
         if "symbol" in cells:
             batch.skip(self._is_other_market(batch.columns["symbol"]), "rows of other markets")
         return batch
@@ -478,7 +502,8 @@ class MarketFile:
     def _convert_to_table(self, batch: Batch) -> tuple[pa.Table, Batch]:
         rows = self._converter.convert(batch).columns
         if self._unit is not None:
-            rows = self._unit.apply(rows)
+            self._unit.reject_swapped(batch)
+            rows = self._unit.apply(batch.columns)
         if self.is_descending:
             rows["order"] = pc.negate(rows["order"])
         if self._has_form:

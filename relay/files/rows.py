@@ -67,6 +67,8 @@ UNFINISHED: Final = "bars that were unfinished or unsettled"
 OTHER_GRID: Final = (
     "check --period and --timezone; months and days of other zones cannot be stored, but their shorter bars can"
 )
+_LONG_PERIOD_SECONDS = 3_600
+"""From this period on, a time in the last minute of a bar marks its end, as 23:59 does for a day."""
 _ZERO = pa.scalar(Decimal(0), NUMBER)
 _ID_ADVICE = "; if that column is not the exchange's trade id, pass --columns id=none"
 
@@ -117,10 +119,12 @@ def usual_period(counted: Counter[int]) -> int | None:
 
 
 def bar_starts(ends_ns: pa.Array, period_seconds: int) -> pa.Array:
-    """Return the starts of bars that are marked by their end, or by their last second or fraction of one."""
+    """Return the starts of bars that are marked by their end, or by their last minute, second or fraction of one."""
     ends = -(-ends_ns.to_numpy() // SECOND_NS)
     if period_seconds > 1:
         ends += (ends + 1) % math.gcd(period_seconds, 86_400) == 0
+    if period_seconds >= _LONG_PERIOD_SECONDS:
+        ends += 60 * ((ends + 60) % math.gcd(period_seconds, 86_400) == 0)
     return pa.array((ends - period_seconds) * SECOND_NS)
 
 
@@ -140,7 +144,8 @@ def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
     off_grid = np.flatnonzero(offsets)
     first = rows.slice(off_grid[0], 1).to_pylist()[0]
     weekday, rest_ns = divmod(int(offsets[0]) % (WEEK_SECONDS * SECOND_NS), DAY_NS)
-    if (offsets >= (period_seconds - 1) * SECOND_NS).all():
+    last_seconds = 60 if period_seconds >= _LONG_PERIOD_SECONDS else 1
+    if (offsets >= (period_seconds - last_seconds) * SECOND_NS).all():
         advice = "the times seem to mark the bars' ends, so pass --bar-time end"
     elif period_seconds % WEEK_SECONDS == 0 and weekday and not rest_ns and (offsets == offsets[0]).all():
         advice = (

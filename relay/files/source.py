@@ -19,6 +19,7 @@ __all__ = [
     "COLUMNS_MAX",
     "DAMAGE",
     "LINE_BYTES_MAX",
+    "MARKED_LIQUIDATIONS",
     "BadCellError",
     "NoRowsError",
     "OtherMarketError",
@@ -28,6 +29,8 @@ __all__ = [
 
 LINE_BYTES_MAX: Final = 64 * 1024
 COLUMNS_MAX: Final = 1_000
+MARKED_LIQUIDATIONS: Final = "liquidations, which repeat trades"
+"""The fault of a row that is skipped, and is no bad row."""
 BATCH_ROWS: Final = 65_536
 DAMAGE: Final = (
     pa.ArrowException,

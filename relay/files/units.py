@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
 from fractions import Fraction
@@ -14,15 +15,18 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from relay.errors import SettingsError
+from relay.files.bad_rows import BadRowsError
 from relay.files.cells.numbers import NUMBER, clean_text_cells
 from relay.files.columns import ColumnPlan
 from relay.files.contracts import has_amounts_in_contracts
+from relay.files.conversion import OTHER_VOLUME, Batch
 from relay.files.layouts import normalize_column_name
 from relay.model.contracts import BASE_UNIT
 from relay.model.exchanges import facts_of
 from relay.model.periods import DAY_NS
 from relay.model.scaled import plain_text
 from relay.model.tickers import Ticker
+from relay.model.times import format_ns
 from relay.model.venues import usual_unit
 
 __all__ = ["ListedContract", "VolumeUnit", "is_all_zero"]
@@ -76,6 +80,9 @@ class VolumeUnit:
         self._is_stated = bool(stated) or self._role in plan.stated
         self._size, self._is_quote = _parse_unit(stated, ticker)
         self._stated = stated
+        self._lock = threading.Lock()
+        self._swapped_ns: list[int] = []
+        self._has_sound_rows = False
         self._is_inverse = ticker.settle_asset == ticker.base
         names = set(map(normalize_column_name, header))
         self._is_yahoo = is_yahoo or ticker.exchange == "YAHOO" or bool(names & {"adjclose", "stocksplits"})
@@ -85,6 +92,65 @@ class VolumeUnit:
             self._is_stated = self._is_quote = True
         if not self._is_stated and re.search("[$€£¥]", self._name):
             raise self._unit_error("a currency sign in its name")
+
+    def reject_swapped(self, batch: Batch) -> None:
+        """Remove the rows whose two volumes fit their prices only the other way round, and count them as bad."""
+        rows = batch.columns
+        other = rows.get(f"quote_{self._role}", rows.get(OTHER_VOLUME))
+        is_judged = not (self._stated or self._is_quote or self._plan.is_export)
+        if other is None or self._role not in rows or not is_judged or has_amounts_in_contracts(self._ticker):
+            return
+        base = _to_float_array(rows[self._role])
+        quote = _to_float_array(other) if f"quote_{self._role}" in rows else _cells_to_floats(other)
+        low, high = self._price_range(rows)
+        is_far = (quote < base * low * 0.9) | (quote > base * high * 1.1)
+        is_swapped = is_far & (base > quote * low * 0.9) & (base < quote * high * 1.1)
+        times_ns = rows["time"].to_numpy()[is_swapped].tolist()
+        with self._lock:
+            self._has_sound_rows |= bool(((base > 0) & ~is_far).any())
+            self._swapped_ns += [min(times_ns), max(times_ns)] if times_ns else []
+
+        def describe(at: int) -> str:
+            return (
+                f"expected quote {self._role} to be {self._role} times price, found the two swapped ({base[at]:.10g})"
+            )
+
+        if times_ns:
+            batch.reject(np.flatnonzero(is_swapped).tolist(), describe, ": ", rows["time"])
+
+    def check_swapped(self, *, skips_bad_rows: bool) -> None:
+        """Report the rows that :meth:`reject_swapped` has removed from the whole file.
+
+        Raises:
+            SettingsError: there are such rows, and they are not to be skipped or no other row has a volume.
+        """
+        if not self._swapped_ns:
+            return
+        if not self._has_sound_rows:
+            raise self._swapped_columns_error(1)
+        found = (
+            f"the two volumes swapped in rows from {format_ns(min(self._swapped_ns))} to "
+            f"{format_ns(max(self._swapped_ns))}, but not in the others"
+        )
+        advice = "a second import with --skip-bad-rows and the two columns exchanged in --columns stores those rows"
+        if not skips_bad_rows:
+            raise BadRowsError(
+                f"expected quote {self._role} to be {self._role} times price, found {found}; pass --skip-bad-rows to "
+                f"import only the others; {advice}"
+            )
+        self._note(f"the file has {found}; {advice}")
+
+    def _price_range(self, rows: _Rows) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+        low, high = ("low", "high") if self._role == "volume" else ("price", "price")
+        return _to_float_array(rows[low]), _to_float_array(rows[high])
+
+    def _swapped_columns_error(self, dollars: int) -> SettingsError:
+        positions = self._plan.positions.items()
+        moves = ",".join(f"{r.replace('quote_', '')}={at + 1},{r}=none" for r, at in positions if "quote_" in r)
+        return SettingsError(
+            f"expected the {self._role} in the base asset, found the two swapped, or contracts worth {dollars} "
+            f"of the quote asset; pass --columns {moves or f'{self._role}=NAME'}"
+        )
 
     def apply(self, rows: _Rows) -> _Rows:
         """Return the rows with their volume in the base asset, or without one.
@@ -192,9 +258,7 @@ class VolumeUnit:
 
     def _check_volumes(self, rows: _Rows) -> None:
         role = self._role
-        low, high = (
-            _to_float_array(rows[name]) for name in (("low", "high") if role == "volume" else ("price", "price"))
-        )
+        low, high = self._price_range(rows)
         base = _to_float_array(rows[role])
         if f"quote_{role}" in rows:
             self._check_ratio(base, _to_float_array(rows[f"quote_{role}"]), low, high)
@@ -222,18 +286,8 @@ class VolumeUnit:
             # In coin-margined futures, the volume is in contracts and the quote volume column is in the base asset.
             fits = is_other & (quote * low * 0.999 < base * dollars) & (base * dollars < quote * high * 1.001)
             if 2 * fits.sum() > len(base):
-                positions = self._plan.positions.items()
-                moves = (f"{r.replace('quote_', '')}={at + 1},{r}=none" for r, at in positions if "quote_" in r)
-                raise SettingsError(
-                    f"expected the {self._role} in the base asset, found the two swapped, or contracts worth {dollars} "
-                    f"of the quote asset; pass --columns {','.join(moves)}"
-                )
+                raise self._swapped_columns_error(dollars)
         is_far = (quote < base * low * 0.9) | (quote > base * high * 1.1)
-        if 20 * (is_far & (base > quote * low * 0.9) & (base < quote * high * 1.1)).sum() > len(base):
-            raise SettingsError(
-                "expected quote volume to be volume times price, found the two swapped; "
-                "pass --columns volume=NAME,quote_volume=NAME"
-            )
         if 2 * is_far.sum() > len(base):
             size = np.median(quote / (base * (low + high) / 2))
             raise SettingsError(
@@ -273,6 +327,12 @@ def _parse_unit(text: str, ticker: Ticker) -> tuple[Decimal, bool]:
 
 def _to_float_array(column: pa.Array) -> NDArray[np.float64]:
     return np.asarray(column.cast(pa.float64()).fill_null(0), np.float64)
+
+
+def _cells_to_floats(cells: pa.Array) -> NDArray[np.float64]:
+    """Return plain numbers as floats, and 0 for any other cell."""
+    text = clean_text_cells(cells)
+    return _to_float_array(pc.if_else(pc.match_substring_regex(text, r"^\d+(\.\d*)?([eE][-+]?\d+)?$"), text, None))
 
 
 def _to_decimal256(column: pa.Array) -> pa.Array:

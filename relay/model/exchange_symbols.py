@@ -6,7 +6,14 @@ from datetime import date, timedelta
 
 from relay.model.tickers import Ticker
 
-__all__ = ["binance_symbols", "bybit_symbols", "deribit_symbols", "okx_symbols"]
+__all__ = [
+    "binance_symbols",
+    "bybit_symbols",
+    "deribit_symbols",
+    "krakenfutures_symbols",
+    "okx_symbols",
+    "upbit_symbols",
+]
 
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _MONTH_CODES = "FGHJKMNQUVXZ"
@@ -52,3 +59,15 @@ def okx_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
     if ticker.settle_asset != "USD":
         return (f"{pair}-{term}",)
     return (f"{pair}_UM-{term}", f"{pair}_UM_XPERP-{term}") if expiry else (f"{pair}_UM-{term}",)
+
+
+def krakenfutures_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    if not ticker.settle:
+        return ()
+    pair = ("XBT" if ticker.base == "BTC" else ticker.base) + ticker.quote
+    margin = "I" if ticker.settle_asset == ticker.base else "F"
+    return (f"F{margin}_{pair}_{expiry:%y%m%d}" if expiry else f"P{margin}_{pair}",)
+
+
+def upbit_symbols(ticker: Ticker, _expiry: date | None) -> tuple[str, ...]:
+    return () if ticker.settle else (f"{ticker.quote}-{ticker.base}",)

@@ -7,7 +7,14 @@ from datetime import date
 from typing import Literal, NamedTuple
 
 from relay.model.books.evidence import BookEvidence
-from relay.model.exchange_symbols import binance_symbols, bybit_symbols, deribit_symbols, okx_symbols
+from relay.model.exchange_symbols import (
+    binance_symbols,
+    bybit_symbols,
+    deribit_symbols,
+    krakenfutures_symbols,
+    okx_symbols,
+    upbit_symbols,
+)
 from relay.model.tickers import Ticker
 
 __all__ = ["EXCHANGES", "CandleConventions", "ExchangeFacts", "InverseSizes", "MarketGroup", "TardisNames", "facts_of"]
@@ -82,6 +89,7 @@ class ExchangeFacts(NamedTuple):
         has_unbounded_deltas: the deltas of its book cover all prices, also those beyond the snapshot.
         has_maker_sides: the side of its trades is the maker's.
         has_numbered_sides: its files write a sale as 1 and a purchase as 2.
+        absent_quote: the pattern of the number that its files write for an empty side of a quote.
         unit_cautions: by data kind, a note on values whose unit a file of Tardis does not show.
         nautilus_contracts: the pattern of the NautilusTrader symbols that name a contract.
         symbols: returns the possible native symbols of a market, given its expiry.
@@ -108,6 +116,7 @@ class ExchangeFacts(NamedTuple):
     has_unbounded_deltas: bool = False
     has_maker_sides: bool = False
     has_numbered_sides: bool = False
+    absent_quote: str = ""
     unit_cautions: tuple[tuple[str, str], ...] = ()
     tardis: TardisNames = TardisNames()
     nautilus_contracts: str = ""
@@ -197,6 +206,7 @@ EXCHANGES = {
         has_sampled_liquidations=True,
         local_numbers=_ALL,
         states_funding_interval=False,
+        absent_quote=r"^-999999(\.0*)?$",
         unit_cautions=(
             ("liquidation", "amounts are read as coins; if they are Bitget's own, first divide them by the price"),
         ),
@@ -226,6 +236,7 @@ EXCHANGES = {
         local_numbers=_ALL,
         inverse_sizes=InverseSizes(),
         tardis=TardisNames(contracts="cryptofacilities"),
+        symbols=krakenfutures_symbols,
     ),
     "MEXC": ExchangeFacts(
         BookEvidence.SEQUENCE,
@@ -236,7 +247,7 @@ EXCHANGES = {
         states_funding_interval=False,
         tardis=TardisNames("mexc", "mexc-futures"),
     ),
-    "UPBIT": ExchangeFacts(BookEvidence.WHOLE, has_quotes_from_books=True, local_numbers=_ALL),
+    "UPBIT": ExchangeFacts(BookEvidence.WHOLE, has_quotes_from_books=True, local_numbers=_ALL, symbols=upbit_symbols),
     "BITSTAMP": ExchangeFacts(BookEvidence.NONE, has_quotes_from_books=True, local_numbers=_ALL),
 }
 """Each one's adapter is the package of its name, in lower case, below ``ingestors.exchanges``."""

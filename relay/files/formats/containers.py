@@ -13,6 +13,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from relay.errors import SettingsError
 from relay.files.content import FileContent
 from relay.files.formats.delimited import delimited_table
 from relay.files.formats.documents import json_table
@@ -29,13 +30,24 @@ def open_raw_table(path: Path, sheet: str = "") -> RawTable:
     if is_workbook(path):
         return workbook_table(path, sheet)
     content = FileContent(path)
-    if content.head.startswith((b"PAR1", b"ARROW1", b"\xff\xff\xff\xff")):
+    if content.compression and content.head.startswith(b"PK\x03\x04"):
+        table = _packed_workbook_table(content, sheet)
+    elif content.head.startswith((b"PAR1", b"ARROW1", b"\xff\xff\xff\xff")):
         table = _arrow_table(content)
     elif re.match(r"\s*(\{|\[\s*[\[\]{\"\d])", content.head[:4096].decode(content.encoding, "ignore")):
         table = json_table(content)
     else:
         table = delimited_table(content)
     return replace(table, container=", ".join(filter(None, (table.container, content.compression))))
+
+
+def _packed_workbook_table(content: FileContent, sheet: str) -> RawTable:
+    with content.open() as stream, tempfile.NamedTemporaryFile(prefix="relay-workbook-") as file:
+        shutil.copyfileobj(stream, file)
+        file.flush()
+        if not is_workbook(Path(file.name)):
+            raise SettingsError("expected a table or an .xlsx workbook in the archive, found a zip; unpack it first")
+        return workbook_table(Path(file.name), sheet)
 
 
 def _arrow_table(content: FileContent) -> RawTable:

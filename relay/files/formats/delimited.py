@@ -15,7 +15,7 @@ from relay.errors import SettingsError
 from relay.files.content import FileContent
 from relay.files.forms import LIST_NAMES
 from relay.files.layouts import count_known_column_names, unnamed_last_column_name
-from relay.files.source import LINE_BYTES_MAX, NoRowsError, RawTable, check_width
+from relay.files.source import LINE_BYTES_MAX, MARKED_LIQUIDATIONS, NoRowsError, RawTable, check_width
 
 __all__ = ["check_line_lengths", "delimited_table"]
 
@@ -25,6 +25,7 @@ _SNIFFED_LINES = 200
 _LIST_LINE_BYTES_MAX = 4 * LINE_BYTES_MAX
 """The line limit for files with list columns. An exported book has up to 3,000 levels in a line."""
 _BLOCK_BYTES = 4 * 2**20
+_AGGR_ROW = re.compile(r"\d{13} [\d.e+-]+ [\d.e+-]+ [01]( 1)?")
 _NUMBER = re.compile(r"\s*[-+\u2212$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*%?")
 
 
@@ -42,6 +43,8 @@ def delimited_table(content: FileContent) -> RawTable:
             "expected CSV, TSV, JSON, Parquet, Feather or .xlsx (plain, gzip or zip), found other binary data; "
             "save an .xls workbook as .xlsx"
         )
+    if _is_of_aggr_server(lines):
+        return _aggr_server_table(content)
     separator, least = _detect_separator(lines)
     rows = [_split_cells(line, separator) for line in lines]
     header_at, first = _find_header_and_first_row(rows, least)
@@ -58,6 +61,27 @@ def delimited_table(content: FileContent) -> RawTable:
 
     container = f"{_SEPARATORS[separator]}-separated text"
     return RawTable(container, header, width, batches, lambda: content.fraction_read, facts, has_faults=True)
+
+
+def _is_of_aggr_server(lines: Sequence[str]) -> bool:
+    rows = [line for line in lines if line]
+    return 2 * sum(bool(_AGGR_ROW.fullmatch(line)) for line in rows) > len(rows)
+
+
+def _aggr_server_table(content: FileContent) -> RawTable:
+    """Return the trades of aggr-server's hourly file: ``1680000000000 27000.5 0.01 1``, where 1 is a purchase.
+
+    A fifth cell 1 marks a liquidation, whose trades have rows of their own.
+    """
+    header = ("time", "price", "amount", "taker_buy")
+
+    def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
+        for block in _read_line_blocks(content, skip_lines=0, limit=LINE_BYTES_MAX):
+            table = _parse_block(block, " ", len(header), positions, liquidation=_AGGR_ROW)
+            yield from (batch.columns for batch in table.to_batches() if len(batch))
+
+    container = "space-separated text of aggr-server"
+    return RawTable(container, header, len(header), batches, lambda: content.fraction_read, has_faults=True)
 
 
 def check_line_lengths(block: bytes, limit: int = LINE_BYTES_MAX) -> None:
@@ -162,14 +186,22 @@ def _read_line_blocks(content: FileContent, *, skip_lines: int, limit: int) -> I
             yield rest + b"\n"
 
 
-def _parse_block(block: bytes, separator: str, width: int, positions: Sequence[int]) -> pa.Table:
-    """Parse a block of lines. A row of the wrong width gets null cells, and its error text in column ``width``."""
+def _parse_block(
+    block: bytes, separator: str, width: int, positions: Sequence[int], *, liquidation: re.Pattern[str] | None = None
+) -> pa.Table:
+    """Parse a block of lines. A row of the wrong width gets null cells, and its error text in column ``width``.
+
+    Args:
+        liquidation: the pattern of the wider rows that are no error, and get the text ``MARKED_LIQUIDATIONS``.
+    """
     faults: dict[int, str] = {}
     blanks = 0
 
     def on_other_width(row: arrow_csv.InvalidRow) -> str:
         nonlocal blanks
-        if row.text.strip(f'{separator} \t"\x1a'):
+        if liquidation is not None and liquidation.fullmatch(row.text):
+            faults[row.number - 1 - blanks] = MARKED_LIQUIDATIONS
+        elif row.text.strip(f'{separator} \t"\x1a'):
             faults[row.number - 1 - blanks] = f" has {row.actual_columns} columns, expected {width}: {row.text[:80]!r}"
         else:
             blanks += 1

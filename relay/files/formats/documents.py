@@ -18,7 +18,7 @@ __all__ = ["json_table"]
 
 DOCUMENT_BYTES_MAX: Final = 512 * 2**20
 """A single document is parsed in memory. JSON Lines are streamed and have no such limit."""
-_ENVELOPES = ("bars", "candles", "trades", "ticks", "rates", "data", "result", "list")
+_ENVELOPES = ("bars", "candles", "trades", "ticks", "rates", "data", "result", "list", "elements")
 _decode = json.JSONDecoder(parse_float=str, parse_int=str, parse_constant=str).decode
 
 
@@ -33,13 +33,13 @@ def json_table(content: FileContent) -> RawTable:
     facts: dict[str, str] = {}
     read: Callable[[], Iterable[Any]]
     if is_lines := _is_json_lines(content):
-        read = lambda: _read_json_line_rows(content, facts)  # noqa: E731
+        read = lambda: map(_flattened, _read_json_line_rows(content, facts))  # noqa: E731
     else:
         with content.open() as stream:
             data = stream.read(DOCUMENT_BYTES_MAX + 1)
         if len(data) > DOCUMENT_BYTES_MAX:
             raise SettingsError(f"expected a JSON document of at most {DOCUMENT_BYTES_MAX >> 20} MiB; use JSON Lines")
-        read = _extract_rows(_decode(data.decode(content.encoding)), facts).__iter__
+        read = list(map(_flattened, _extract_rows(_decode(data.decode(content.encoding)), facts))).__iter__
     sample = [row for row in islice(read(), BATCH_ROWS) if not isinstance(row, _RowFault)]
     if not sample:
         raise SettingsError("expected a file of trades or candles, found no rows")
@@ -117,6 +117,23 @@ def _extract_rows(value: Any, facts: dict[str, str]) -> list[Any]:
         ]
     inner = next((value[name] for name in _ENVELOPES if isinstance(value.get(name), list | dict)), None)
     return [value] if inner is None else _with_envelope_symbol(_extract_rows(inner, facts), value, facts)
+
+
+def _flattened(row: Any) -> Any:
+    """Return one of Kraken Futures' public execution events as a row of a trade, and any other row as it is.
+
+    ``{"event": {"Execution": {"execution": {"uid": "0e95", "timestamp": 1672707582961, "price": "16689.5",
+    "quantity": "5", "takerOrder": {"tradeable": "PI_XBTUSD", "direction": "Sell"}}}}}``
+    """
+    if not (isinstance(row, dict) and isinstance(row.get("event"), dict)):
+        return row
+    try:
+        trade = (row["event"].get("Execution") or row["event"]["execution"])["execution"]
+        taker = trade["takerOrder"]
+        values = {name: trade[name] for name in ("timestamp", "price", "quantity")}
+        return values | {"exchange_trade_id": trade["uid"], "side": taker["direction"], "symbol": taker["tradeable"]}
+    except (LookupError, TypeError):
+        return row
 
 
 def _with_envelope_symbol(rows: list[Any], envelope: dict[str, Any], facts: dict[str, str]) -> list[Any]:

@@ -17,12 +17,14 @@ _IS_BID = (("bid", "b", "bids", "buy"), ("ask", "a", "asks", "sell", "s"))
 _CHANGES = FileForm(
     "book levels",
     (
-        ColumnRole("is_snapshot", CellType.FLAG, "updatetype", is_needed=True, words=_IS_SNAPSHOT),
+        ColumnRole("is_snapshot", CellType.FLAG, "updatetype eventtype", is_needed=True, words=_IS_SNAPSHOT),
         ColumnRole("side", CellType.FLAG, is_needed=True, words=_IS_BID),
         ColumnRole("price", CellType.DIGITS, "px", is_needed=True),
         ColumnRole("amount", CellType.DIGITS, "qty size quantity sz volume", is_needed=True),
         ColumnRole("sequence", CellType.INTEGER, "lastupdateid"),
-        ColumnRole("previous", CellType.INTEGER, "pu"),
+        ColumnRole("last", CellType.INTEGER, "finalupdateid updateid seqid changeid seq"),
+        ColumnRole("first", CellType.INTEGER, "firstupdateid"),
+        ColumnRole("previous", CellType.INTEGER, "pu prevfinalupdateid prevupdateid prevseqid prevchangeid pseq"),
     ),
     marks="issnapshot updatetype firstupdateid lastupdateid level depth pricelevel",
     words="snapshot snap partial l2update delta",
