@@ -3,6 +3,9 @@
 Such a capture has no notes. The adapter's ``capture.py`` infers markets and channels from the messages, and
 :class:`~ingestors.captures.holes.CaptureHoles` infers where the recorder has lost some. Trades and messages wait for
 that decision. Books do not, because their sequence numbers or checksums show a loss.
+
+A collector may begin a new file on the same connection, without a snapshot. Such a file continues the book of an
+earlier file, or a stored one, if its first update names that book's sequence number and follows it in time.
 """
 
 from __future__ import annotations
@@ -19,15 +22,19 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.feeds.engine.ordering import InOrder
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Leave, Messages, Trades
 from relay.config.exchanges import registered_exchanges
-from relay.files.books import SILENCE_MAX_NS, misdated_counts
+from relay.files.books import CONTINUED_BOOKS, SILENCE_MAX_NS, misdated_counts
 from relay.files.capture_lines import CONNECTED, SENT, CaptureLine
-from relay.files.captures import CaptureOptions, CaptureSink, exchange_from_url
+from relay.files.captures import BookBefore, CaptureOptions, CaptureSink, exchange_from_url
+from relay.files.raw.extract import StoredBook
 from relay.model.books.evidence import BookEvidence
-from relay.model.books.journal import BookJournal
+from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 
 __all__ = ["PlainFormat", "connection_class"]
+
+_CONTINUED_WITHIN_NS = CHECKPOINT_NS
+"""After a longer silence, an equal sequence number may be chance, as after a restart of the exchange."""
 
 
 def connection_class(exchange: str) -> type[CapturedConnection] | None:
@@ -37,10 +44,14 @@ def connection_class(exchange: str) -> type[CapturedConnection] | None:
     return import_module(module).CONNECTION if package and find_spec(module) else None
 
 
+def _is_adjacent(book: StoredBook | None, change: BookChange) -> bool:
+    return book is not None and 0 <= change.time_ns - book.time_ns <= _CONTINUED_WITHIN_NS
+
+
 class PlainFormat:
     """Parses another program's capture, one connection at a time. Each may carry many markets and data kinds."""
 
-    def __init__(self, options: CaptureOptions, sink: CaptureSink) -> None:
+    def __init__(self, options: CaptureOptions, sink: CaptureSink, book_before: BookBefore | None = None) -> None:
         self._options = options
         self._sink = sink
         self._connection: CapturedConnection | None = None
@@ -51,6 +62,10 @@ class PlainFormat:
         self._messages: dict[str, dict[str, OfflineMessages]] = {}
         self._books: dict[str, OfflineBook] = {}
         self._journals: dict[str, BookJournal] = {}
+        self._book_before = book_before
+        self._last_books: dict[str, StoredBook] = {}
+        self._runs_before: dict[str, int] = {}
+        self._cut_url = ""
         self._silent_books: set[str] = set()
         self._holes = CaptureHoles(self._break_all_runs)
         self._received_ns = 0
@@ -59,6 +74,10 @@ class PlainFormat:
         """Parse a line."""
         url, arrow, received_ns, text = line
         text = text.rstrip()
+        if self._cut_url and not arrow and 0 <= received_ns - self._received_ns <= SILENCE_MAX_NS:
+            # This file names no connection, and begins where the previous one has ended.
+            self._connect(self._cut_url)
+        self._cut_url = ""
         connection = self._connection
         if arrow == CONNECTED:
             self._connect(url)
@@ -79,6 +98,16 @@ class PlainFormat:
             return
         self._sink.on_count("", "damaged lines")
         self._holes.in_turn(partial(self._break_all_runs, "damaged lines, stored as gaps"))
+
+    def end_file(self) -> None:
+        """End the current connection, and keep what a later file needs to continue it."""
+        url = "" if self._connection is None else self._connection.url
+        for ticker, book in self._books.items():
+            book.flush(self._received_ns)
+            if (last := book.state) is not None:
+                self._last_books[ticker] = last
+        self.end()
+        self._cut_url = url
 
     def end(self) -> None:
         """End the current connection, and with it every run and book."""
@@ -154,8 +183,11 @@ class PlainFormat:
         self._holes.in_turn(partial(feeds[ticker].on_messages, messages, self._received_ns, self._holes.last_silence))
 
     def _on_change(self, connection: CapturedConnection, change: BookChange) -> None:
+        is_first = change.ticker not in self._books
         book = self._get_or_create_book(connection, change.ticker)
         is_checked = not change.is_snapshot and connection.book_evidence is not BookEvidence.NONE
+        if is_first and not change.is_snapshot:
+            self._continue_book(book, change, is_checked=is_checked)
         if is_checked and change.sequence is not None and change.previous is not None:
             self._holes.on_sequence_number((change.ticker, BOOK.name), previous=change.previous, number=change.sequence)
         gap_reason = ""
@@ -167,12 +199,30 @@ class PlainFormat:
                 gap_reason = "the capture is silent"
         book.on_change(change, gap_reason)
 
+    def _continue_book(self, book: OfflineBook, first: BookChange, *, is_checked: bool) -> None:
+        """Restore the book that a connection's first update continues, or count that an adjacent one does not fit."""
+        last = self._last_books.pop(first.ticker, None)
+        if not _is_adjacent(last, first) and self._book_before is not None:
+            last = self._book_before(first.ticker, first.time_ns)
+            if last is not None and last.time_ns == first.time_ns and last.sequence != first.previous:
+                # An earlier import of this file may have stored the update itself.
+                last = self._book_before(first.ticker, first.time_ns - 1)
+        if last is None or not _is_adjacent(last, first):
+            return
+        if is_checked and first.previous is not None and first.previous == last.sequence:
+            # With this time of receipt, the restored book belongs to this file and not to the previous one.
+            book.restore(last._replace(received_ns=first.received_ns))
+            self._sink.on_count(first.ticker, CONTINUED_BOOKS)
+        else:
+            self._sink.on_count(first.ticker, "books whose ids do not continue the last file, unknown until a snapshot")
+
     def _get_or_create_book(self, connection: CapturedConnection, ticker: str) -> OfflineBook:
         if ticker in self._books:
             return self._books[ticker]
         # The journal outlives the connection, so that its row numbers keep rising.
         store = partial(self._sink.on_row, ticker, BOOK.name)
         journal = self._journals.setdefault(ticker, BookJournal(ticker, store=store))
+        self._runs_before[ticker] = journal.runs
         decimals = self._options.price_decimals or 0, self._options.amount_decimals or 0
         count = partial(self._sink.on_count, ticker)
         book = OfflineBook(
@@ -189,9 +239,9 @@ class PlainFormat:
 
     def _end_book(self, ticker: str, book: OfflineBook) -> None:
         book.flush(self._received_ns)
-        if not book.journal.runs:
+        if book.journal.runs == self._runs_before[ticker]:
             self._sink.on_count(ticker, "books without a snapshot")
-        elif not book.is_valid:
+        if book.journal.runs and not book.is_valid:
             self._sink.on_book_lost(ticker, self._received_ns)
         book.journal.invalidate("the recorded connection ends", self._received_ns)
         for name in misdated_counts(book.journal).elements():

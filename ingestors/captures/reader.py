@@ -18,7 +18,7 @@ from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.files.capture_lines import CONNECTED, parse_line
-from relay.files.captures import CaptureOptions, CaptureSink
+from relay.files.captures import BookBefore, CaptureOptions, CaptureSink
 from relay.files.collector_lines import CaptureUrls, is_collector_file, to_capture_lines
 from relay.files.content import FileContent
 
@@ -27,19 +27,21 @@ __all__ = ["read_captures"]
 _LINE_BYTES_MAX = 256 * 2**20
 
 
-def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
+def read_captures(
+    paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink, book_before: BookBefore | None = None
+) -> None:
     """Give the rows of captures to a sink, and count the messages that are left out.
 
     Raises:
         SettingsError: a file cannot be read.
     """
-    reader = _Reader(options, sink)
+    reader = _Reader(options, sink, book_before)
     for path in paths:
         number = 0
         try:
             for number, line in enumerate(_lines(path), 1):  # noqa: B007 - for the error
                 reader.take(line)
-            reader.end_connection()
+            reader.end_file()
         except SettingsError as error:
             raise SettingsError(f"{path}: {error}") from error
         except (OSError, EOFError, zlib.error, *UNREADABLE, *BAD, LookupError, TypeError, AttributeError) as error:
@@ -71,9 +73,9 @@ def _detect_collector_addresses(head: bytes) -> CaptureUrls | None:
 class _Reader:
     """Passes each line to ``RawFormat`` or ``PlainFormat``. One file may contain both formats."""
 
-    def __init__(self, options: CaptureOptions, sink: CaptureSink) -> None:
+    def __init__(self, options: CaptureOptions, sink: CaptureSink, book_before: BookBefore | None) -> None:
         self._raw = RawFormat(sink)
-        self._plain = PlainFormat(options, sink)
+        self._plain = PlainFormat(options, sink, book_before)
 
     def take(self, text: bytes) -> None:
         line = parse_line(text.removesuffix(b"\n"))
@@ -81,10 +83,11 @@ class _Reader:
             self._plain.on_unknown_line(text)
             return
         if line.arrow == CONNECTED:
-            self.end_connection()
+            self._raw.end()
+            self._plain.end()
         if not self._raw.take(line):
             self._plain.take(line)
 
-    def end_connection(self) -> None:
+    def end_file(self) -> None:
         self._raw.end()
-        self._plain.end()
+        self._plain.end_file()

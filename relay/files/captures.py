@@ -17,10 +17,12 @@ from typing import NamedTuple, Protocol
 from relay.errors import SettingsError
 from relay.files.collector_lines import is_collector_file
 from relay.files.content import FileContent
+from relay.files.raw.extract import StoredBook
 from relay.model.ranges import Range
 from relay.plugins import entry_points_of
 
 __all__ = [
+    "BookBefore",
     "CaptureOptions",
     "CaptureSink",
     "CapturedTick",
@@ -82,7 +84,9 @@ class CaptureSink(Protocol):
         """Record that a book is still unknown when its connection ends."""
 
 
-ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
+BookBefore = Callable[[str, int], StoredBook | None]
+"""Returns the book of a ticker's last stored update up to a time, if there is one."""
+ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink, BookBefore | None], None]
 
 
 def is_capture(path: Path) -> bool:
@@ -111,10 +115,16 @@ def exchange_from_url(url: str, names: Collection[str]) -> str:
     return max(named, key=len, default="")
 
 
-def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
-    """Read captures into a sink. The adapters are in a higher layer, so they are loaded through an entry point."""
+def read_captures(
+    paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink, book_before: BookBefore | None = None
+) -> None:
+    """Read captures into a sink. The adapters are in a higher layer, so they are loaded through an entry point.
+
+    Args:
+        book_before: lets a file without a snapshot continue a stored book.
+    """
     read: ReadCapture = entry_points_of("relay.readers")["captures"].load()
-    read(paths, options, sink)
+    read(paths, options, sink, book_before)
 
 
 class _TickerCollector(set[str]):

@@ -9,6 +9,7 @@ import uuid
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import pyarrow as pa
@@ -35,11 +36,14 @@ from relay.model.settling import default_settling
 from relay.model.tickers import Ticker, parse_ticker
 from relay.model.venues import usual_unit
 from relay.observability.progress import progress_bar
+from relay.tables import TableSettings
 from relay.tables.iceberg.files import file_system
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.bulk import BulkWriter
+from spark_jobs.imports.plausibility import listed_contract
 from spark_jobs.imports.report import CAPTURE, FileReport
 from spark_jobs.imports.request import ImportRequest, applicable_options, check_options, file_name
+from spark_jobs.imports.stored_books import last_real_book
 
 __all__ = ["ImportStager", "StagedSeries"]
 
@@ -100,17 +104,18 @@ class ImportStager:
         """The staged series, sorted by ticker and kind."""
         return [self._series[key] for key in sorted(self._series)]
 
-    def read(self, request: ImportRequest, contract: ListedContract | None = None) -> None:
-        """Read all files. ``contract`` is what the market list says of the request's ticker.
+    def read(self, request: ImportRequest, known: TableSettings | None = None) -> None:
+        """Read all files. The tables ``known`` give a contract's size, and the books that captures continue.
 
         Raises:
             SettingsError: a file cannot be read, none has a row, or an option does not apply.
         """
         if request.ticker is None:
             self.warnings += check_options(request, set(), "captures", was_ignored=True)
-            read_captures(self.each_capture(request.paths), request.capture, self)
+            book_before = None if known is None or request.is_own else partial(last_real_book, known)
+            read_captures(self.each_capture(request.paths), request.capture, self, book_before)
         else:
-            self._read_tables(request, request.ticker, contract)
+            self._read_tables(request, request.ticker, listed_contract(request.ticker, known))
         if not self._series:
             found = "; ".join(f"{name}: {count}" for counts in self.counts.values() for name, count in counts.items())
             detail = f" ({found})" if found else ""

@@ -13,8 +13,9 @@ from pathlib import Path
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.bad_rows import LISTED_MAX
 from relay.files.rows import OFF_GRID, OTHER_GRID, is_mostly_on_grid
-from relay.model.kinds.matching import DISORDER_NS, matching_of
+from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.kinds.tick.matching import has_exchange_ids
 from relay.model.periods import align_down_ns, align_up_ns, check_period
 from relay.model.ranges import Range, subtract_all, union
 from relay.tables import TableSettings
@@ -28,7 +29,7 @@ from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_cont
 from relay.tables.store.pending import PendingWrite
 from relay.tables.store.write import Policy
 from spark_jobs.imports.intake import ImportStager, StagedSeries
-from spark_jobs.imports.plausibility import check_plausible, listed_contract
+from spark_jobs.imports.plausibility import check_plausible
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
 from spark_jobs.imports.request import ImportRequest, file_name
 from spark_jobs.imports.runners import ChunkRunner, run_in_process
@@ -57,7 +58,7 @@ def import_files(
         SettingsError: a file cannot be read, or contradicts another file or the table. Nothing is stored then.
     """
     with closing(ImportStager(None if tables is None else BulkWriter(tables))) as intake:
-        intake.read(request, listed_contract(request.ticker, known or tables))
+        intake.read(request, known or tables)
         files = [file for one in intake.series for file in one.files]
         intake.warnings += check_plausible(files, request, known or tables)
         run = runner_for(sum(one.staging.rows for one in intake.series))
@@ -154,6 +155,7 @@ class _SeriesImport:
             request.skip_off_grid,
             skip_bad_rows=request.skip_bad_rows,
             extents=extents,
+            shared_ids=_shared_ids(series.files),
         )
         self.report = ImportReport(series.ticker, period_seconds, series.files, is_dry_run=True)
 
@@ -230,6 +232,19 @@ class _SeriesImport:
                 file_names=[one.name for one in self._parameters.inputs],
                 file_ranges=[Range(file.first_ns, file.last_ns + 1) for file in report.files if file.rows],
             )
+
+
+def _shared_ids(files: Sequence[FileReport]) -> dict[int, int]:
+    """Return the files that begin with another trade under the last id of an earlier file, each with that id."""
+    lasts = {file.edge_trades[-1].id: file.edge_trades[-1] for file in files if file.edge_trades}
+    shared = {}
+    for at, file in enumerate(files):
+        first = file.edge_trades[0] if file.edge_trades else None
+        if first is None or not has_exchange_ids(first.id) or (last := lasts.get(first.id)) is None:
+            continue
+        if first.time - last.time >= TIME_STEP_NS and (first.price, first.amount) != (last.price, last.amount):
+            shared[at] = first.id
+    return shared
 
 
 def _outcome(extent: Extent, pending: PendingWrite) -> str:

@@ -100,9 +100,9 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
     return warnings + [f"{path}: {anomaly.text}" for path, anomaly in anomalies]
 
 
-def listed_contract(ticker: Ticker | None, tables: TableSettings | None) -> ListedContract | None:
+def listed_contract(ticker: Ticker, tables: TableSettings | None) -> ListedContract | None:
     """Return the size and step of a contract whose size is its own, if the stored market lists agree on one size."""
-    if ticker is None or tables is None or not (ticker.settle and facts_of(ticker.exchange).has_contract_sizes):
+    if tables is None or not (ticker.settle and facts_of(ticker.exchange).has_contract_sizes):
         return None
     if FolderSource.of(tables).simulates(str(ticker)):
         return None

@@ -14,10 +14,10 @@ import pyarrow as pa
 
 from relay.config.corrections import corrections_of
 from relay.errors import SettingsError
-from relay.files.raw.extract import CaptureSummary, RawSelection, StoredBook, write_capture
+from relay.files.raw.extract import CaptureSummary, RawSelection, write_capture
 from relay.files.reader import DUPLICATES
 from relay.model.books.journal import CHECKPOINT_NS
-from relay.model.books.stored import HEAD_COLUMNS, read_stretches, sampled
+from relay.model.books.stored import HEAD_COLUMNS
 from relay.model.books.withdrawals import is_update
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, TICK
@@ -27,7 +27,6 @@ from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
 from relay.tables.read.matching import count_differences
-from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.rows.correction_marks import PARSED_AGAIN, mark_rows
 from relay.tables.rows.spans import spans_table
@@ -41,10 +40,10 @@ from spark_jobs.imports.intake import ImportStager, StagedSeries
 from spark_jobs.imports.job import store_staged
 from spark_jobs.imports.report import ImportOutcome
 from spark_jobs.imports.request import ImportRequest
+from spark_jobs.imports.stored_books import book_before
 
 __all__ = ["RawRequest", "distinct_trades", "import_raw", "parsed_again", "save_capture"]
 
-_PAGE_ROWS = 16_384
 _COMPARED_BYTES = 8 << 20
 """The size of a chunk that is only compared. It is small, because a comparison needs several times that memory."""
 
@@ -264,23 +263,11 @@ def _selection(request: RawRequest, tables: TableSettings | None, *, is_trusted:
         return selection
     with closing(open_tables(tables)) as lake:
         stored = lake.snapshot(BOOK)
-        first = _book_before(stored, request.ticker, within.start_ns)
+        first = book_before(stored, request.ticker, within.start_ns)
         holes = book_holes(stored, request.ticker, [within]) if is_trusted else []
-        books = [first, *(_book_before(stored, request.ticker, hole.start_ns) for hole in holes)]
+        books = [first, *(book_before(stored, request.ticker, hole.start_ns) for hole in holes)]
     from_ns = first.received_ns if first is not None and is_trusted else 0
     return replace(selection, books=[one for one in books if one is not None], book_from_ns=from_ns)
-
-
-def _book_before(stored: SeriesSnapshot, ticker: str, end_ns: int) -> StoredBook | None:
-    def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
-        return stored.page(ticker, within, _PAGE_ROWS, columns)
-
-    times = stored.neighbors(ticker, Range(end_ns, end_ns))["time_ns"].to_pylist()
-    time_ns = max((one for one in times if one < end_ns), default=0)
-    cursor = next(sampled(read_stretches(read, Range(time_ns, time_ns + 1)), [time_ns])) if time_ns else None
-    if cursor is None:
-        return None
-    return StoredBook(time_ns, cursor.value("received_ns"), cursor.value("sequence"), cursor.levels, *cursor.limits)
 
 
 def _next_whole_book_ns(request: RawRequest, tables: TableSettings) -> int:

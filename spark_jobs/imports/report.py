@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import asdict, dataclass, field
 from decimal import Decimal
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -46,6 +46,15 @@ _ABSENT_COLUMN_NOTES = {
 }
 
 
+class EdgeTrade(NamedTuple):
+    """A file's first or last trade."""
+
+    id: int
+    time: int
+    price: Decimal
+    amount: Decimal
+
+
 @dataclass(slots=True)
 class FileReport:
     """What was detected in one file, or in the part of a capture that has one ticker and kind.
@@ -57,6 +66,7 @@ class FileReport:
         proved: the time ranges for which the file has every row. Used for kinds without a feed and trades without ids.
         gap_count: for kinds with a feed, the number of breaks in the rows' consecutive numbers.
         lost_until_ns: the time at which the file ends, if its book is unknown there; else 0.
+        edge_trades: the trades with the lowest and the highest id, if the file has ids.
         warnings, sample: the inputs of the plausibility check. Captures and exports name their market, and have none.
     """
 
@@ -81,6 +91,7 @@ class FileReport:
     lost_until_ns: int = 0
     warnings: list[str] = field(default_factory=list)
     sample: FileSample = field(default_factory=FileSample)
+    edge_trades: tuple[EdgeTrade, ...] = ()
     _last_number: int | None = None
 
     @property
@@ -110,7 +121,17 @@ class FileReport:
         self.rows += len(rows)
         self.first_ns = min(self.first_ns, times["min"])
         self.last_ns = max(self.last_ns, times["max"])
-        self.first_rows += map(_preview_row, rows.slice(0, _FIRST_ROWS - len(self.first_rows)).to_pylist())
+        if self.kind not in KINDS and rows["order"][0].as_py() < 0:
+            # The file has its newest rows first, and the report shows the oldest.
+            oldest = map(_preview_row, reversed(rows[-_FIRST_ROWS:].to_pylist()))
+            self.first_rows = [*oldest, *self.first_rows][:_FIRST_ROWS]
+        else:
+            self.first_rows += map(_preview_row, rows.slice(0, _FIRST_ROWS - len(self.first_rows)).to_pylist())
+        if self.kind == "trades" and not rows["id"].null_count:
+            ids = rows["id"].to_numpy()
+            ends = rows.select(EdgeTrade._fields).take([ids.argmin(), ids.argmax()]).to_pylist()
+            known = sorted([*self.edge_trades, *(EdgeTrade(**one) for one in ends)])
+            self.edge_trades = known[0], known[-1]
         if self.kind == "trades":
             self.notes += [
                 note for name, note in _ABSENT_COLUMN_NOTES.items() if rows[name].null_count and note not in self.notes

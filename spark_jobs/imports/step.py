@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -26,6 +27,7 @@ from relay.files.rows import (
 from relay.files.staging import Chunk
 from relay.model.kinds.matching import matching_of
 from relay.model.kinds.registry import KINDS, TICK
+from relay.model.kinds.tick.matching import is_second_of_id
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
@@ -62,6 +64,7 @@ class ImportParameters:
     Attributes:
         proved: the stored complete ranges around the files' time; empty for kinds in which a new row in already
             complete time is not an error.
+        shared_ids: by the index of a file, the id of its first trade, if that is also the id of another file's last.
     """
 
     ticker: str
@@ -75,6 +78,7 @@ class ImportParameters:
     skip_bad_rows: bool = False
     extents: tuple[Extent, ...] = ()
     proved: tuple[Range, ...] = ()
+    shared_ids: Mapping[int, int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -139,6 +143,11 @@ def _numbered_trades(parameters: ImportParameters, parts: dict[int, pa.Table], r
     has_ids = {pc.min(one["id"]).as_py() >= 0 for one in files if len(one)}
     if len(has_ids) > 1:
         raise SettingsError("expected ids in all files of one time or in none; import them one by one")
+    for at, source in enumerate(parts):
+        if source in parameters.shared_ids:
+            ids = files[at]["id"]
+            negated = pc.if_else(pc.equal(ids, parameters.shared_ids[source]), pc.negate(ids), ids)
+            files[at] = files[at].set_column(files[at].schema.get_field_index("id"), "id", negated)
     return pa.concat_tables(files)
 
 
@@ -189,8 +198,10 @@ def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) ->
     _count_skipped(parameters, rows, unique, clashes, result)
     if not len(unique):
         return FileBatch(parameters.view, TICKS_COLUMNS.empty_table(), TICK, result.span)
-    result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})
-    result.id_gaps = int((np.diff(unique["id"].to_numpy()) > 1).sum())
+    ids = unique["id"].to_numpy()
+    ids = ids[~is_second_of_id(ids)]
+    result.edge_ids = sorted({*ids[:EDGE_IDS].tolist(), *ids[-EDGE_IDS:].tolist()})
+    result.id_gaps = int((np.diff(ids) > 1).sum())
     new = as_ticks(unique, ticker=parameters.ticker)
     starts_ns = [file.first_ns for file in parameters.inputs]
     return FileBatch(parameters.view, new, TICK, result.span, parameters.proved, starts_ns=starts_ns)

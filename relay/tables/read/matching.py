@@ -21,7 +21,7 @@ from relay.model.kinds.matching import (
     with_occurrence_index,
 )
 from relay.model.kinds.registry import BOOK, TICK
-from relay.model.kinds.tick.matching import has_exchange_ids
+from relay.model.kinds.tick.matching import has_exchange_ids, is_second_of_id
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 
@@ -131,6 +131,7 @@ def possible_duplicate_mask(offered: pa.Table, stored: pa.Table, matches: Matche
     steps = at // step_ns
     is_amid = (steps >= first) & (steps <= last)
     is_unmatched = is_amid if matches is None else is_amid & ~matches.is_offered
+    is_unmatched = is_unmatched & ~is_second_of_id(numbers)
     is_numbered = has_exchange_ids(numbers)
     if not has_exchange_ids(ids["min"]):
         # Two files may each have a part of one moment's trades.

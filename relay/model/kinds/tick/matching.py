@@ -14,6 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.evidence import LOCAL_NUMBERS
+from relay.model.id_series import SERIES_STEP
 from relay.model.kinds.matching import (
     SAME_RECORD_NS,
     TIME_STEP_NS,
@@ -32,6 +33,7 @@ __all__ = [
     "generated_numbers",
     "has_exchange_ids",
     "is_local",
+    "is_second_of_id",
     "shifted_pairs",
     "time_steps_ns",
 ]
@@ -50,6 +52,11 @@ def is_local(numbers: Any) -> Any:
 def has_exchange_ids(numbers: Any) -> Any:
     """Return which trade numbers are the exchange's consecutive ids."""
     return (numbers >= 0) & ~is_local(numbers)
+
+
+def is_second_of_id(numbers: Any) -> Any:
+    """Return which numbers are a negated id. A trade gets one if the exchange has given its id to another trade too."""
+    return (numbers < 0) & (numbers > -SERIES_STEP)
 
 
 def generated_numbers(times_ns: Any) -> Any:

@@ -14,7 +14,14 @@ from relay.model.id_series import SERIES_STEP, exchange_id, series_base, series_
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, SAME_RECORD_NS, TIME_STEP_NS
 from relay.model.kinds.registry import TICK
-from relay.model.kinds.tick.matching import exchange_ids, generated_numbers, has_exchange_ids, is_local, time_steps_ns
+from relay.model.kinds.tick.matching import (
+    exchange_ids,
+    generated_numbers,
+    has_exchange_ids,
+    is_local,
+    is_second_of_id,
+    time_steps_ns,
+)
 from relay.model.ranges import Range, subtract_all, union
 from relay.model.times import format_ns
 from relay.model.venues import has_local_numbers
@@ -109,7 +116,8 @@ class RowFill:
 
     def _with_unused_numbers(self, offered: pa.Table, stored: pa.Table, is_taken: Any, holes: Any) -> pa.Table:
         """Change the generated numbers that stored trades of the same moment have from another file."""
-        is_generated = is_taken & (offered[self._number].to_numpy() < 0)
+        numbers = offered[self._number].to_numpy()
+        is_generated = is_taken & (numbers < 0) & ~is_second_of_id(numbers)
         before_holes_ns = offered["time_ns"].to_numpy()[is_generated & (holes < 0)].tolist()
         return with_free_numbers(offered, stored[self._number].to_numpy(), is_generated, before_holes_ns)
 
@@ -156,7 +164,7 @@ class RowFill:
         numbers = trades[self._number].to_numpy().copy()
         times = trades["time_ns"].to_numpy()
         is_numbered = has_exchange_ids(numbers)
-        is_bare = ~is_numbered
+        is_bare = ~is_numbered & ~is_second_of_id(numbers)
         if self._ticker.rpartition(".")[2] not in EXCHANGES:
             # The feeds of ccxt have local numbers, but an import takes a file's ids as numbers if they rise by one.
             is_bare &= trades["exchange_trade_id"].is_null().to_numpy()

@@ -14,7 +14,7 @@ from relay.model.kinds.form import forms_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import SAME_RECORD_NS, every_row, matching_of
 from relay.model.kinds.registry import TICK
-from relay.model.kinds.tick.matching import exchange_ids, has_exchange_ids, shifted_pairs
+from relay.model.kinds.tick.matching import exchange_ids, has_exchange_ids, is_second_of_id, shifted_pairs
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
@@ -31,6 +31,7 @@ from relay.tables.store.batches import FileBatch
 from relay.tables.store.hole_fills import with_free_numbers
 from relay.tables.store.pending import ADDED, KEPT, REPLACED, UNCHANGED, MatchedRows, PendingWrite
 from relay.tables.store.rules.contradictions import check_time_zone_shift, unexpected_rows_error
+from relay.tables.store.rules.shared_ids import split_off_shared_ids
 from relay.tables.store.spans import bar_spans, bar_starts_ns
 
 __all__ = ["match_file"]
@@ -90,7 +91,20 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
     if not len(new):
         return MatchedRows(new, PendingWrite())
     numbers = new["trade_number"].to_numpy()
-    stored = _read_stored(batch, batch.span, or_numbers=(int(numbers.min()), int(numbers.max())))
+    ids = np.where(is_second_of_id(numbers), -numbers, numbers)
+    stored = _read_stored(batch, batch.span, or_numbers=(int(ids.min()), int(ids.max())))
+    new, shared = split_off_shared_ids(new, stored)
+    if not len(new):
+        return shared
+    selected = _match_numbered_trades(batch, new, stored, replace=replace)
+    if not shared.pending.counts.total():
+        return selected
+    selected.pending.add(shared.pending)
+    return MatchedRows(pa.concat_tables([shared.rows, selected.rows]), selected.pending)
+
+
+def _match_numbered_trades(batch: FileBatch, new: pa.Table, stored: pa.Table, *, replace: bool) -> MatchedRows:
+    numbers = new["trade_number"].to_numpy()
     stored_numbers = stored["trade_number"].to_numpy()
     # Match only trades with the same kind of id. Trades with and without exchange ids must not share a period, because
     # a later fetch would duplicate those without.

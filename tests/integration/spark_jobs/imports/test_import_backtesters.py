@@ -2,6 +2,7 @@
 
 import gzip
 import json
+from contextlib import closing
 from decimal import Decimal
 
 import pyarrow as pa
@@ -12,8 +13,12 @@ from relay.errors import SettingsError
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
+from relay.tables.port import FeedRange
+from relay.tables.reader import open_tables
 from spark_jobs.imports.job import ImportRequest, import_files
+from spark_jobs.imports.stored_books import book_before
 from tests.integration.spark_jobs.imports.test_import_books import BTC, PERPETUAL, T0_US, Lake
 from tests.integration.spark_jobs.imports.test_import_contracts import values
 
@@ -160,3 +165,39 @@ def test_the_deepest_collected_book_of_bybit_is_stored(lake):
 def test_a_collected_file_that_no_adapter_reads_is_named_as_such(tmp_path, messages):
     with pytest.raises(SettingsError, match="hftbacktest's collector"):
         import_files(ImportRequest([collected(tmp_path, messages)], None), None)
+
+
+def collected_book(folder, name, steps):
+    """Return a collector's file of Binance's depth updates, ten a second. Only the first step has a snapshot."""
+    lines = []
+    for step in steps:
+        times = {"E": T0_MS + 100 * step, "T": T0_MS + 100 * step}
+        ids = {"U": 10 * step + 1, "u": 10 * step + 10, "pu": 10 * step}
+        change = {"e": "depthUpdate", **times, "s": "BTCUSDT", **ids, "b": [["99.0", str(step)]], "a": []}
+        messages = [{"stream": "btcusdt@depth@0ms", "data": change}]
+        if step == 1:
+            messages.append({"lastUpdateId": 15, **times, "bids": [["99.0", "1"]], "asks": [["101.0", "1"]]})
+        lines += [f"{times['E'] * 10**6 + 5} {json.dumps(one, separators=(',', ':'))}\n" for one in messages]
+    (folder / name).write_text("".join(lines))
+    return folder / name
+
+
+@pytest.mark.parametrize("groups", [[(0, 1)], [(0,), (1,)]], ids=["one import", "two imports"])
+def test_a_book_continues_in_the_collectors_next_file(lake, groups):
+    paths = [collected_book(lake.folder, "first", range(1, 11)), collected_book(lake.folder, "next", range(11, 21))]
+    for group in [*groups, *groups]:
+        import_files(ImportRequest([paths[at] for at in group], None), lake.settings)
+    assert [kind for (kind,) in values(lake, BOOK, PERPETUAL, "kind")].count("DELTA") == 20
+    within = Range(T0_NS + 2 * 10**8, T0_NS + 2 * SECOND)
+    with closing(open_tables(lake.settings)) as tables:
+        assert tables.proved_of([FeedRange(PERPETUAL, BOOK.name, within)]) == [[within]]
+        book = book_before(tables.snapshot(BOOK), PERPETUAL, T0_NS + 15 * 10**8 + 1)
+    assert (book.sequence, book.levels.counts) == (160, (1, 1))
+
+
+def test_a_next_file_that_lacks_an_update_gets_no_book_and_the_loss_is_reported(lake):
+    paths = [collected_book(lake.folder, "first", range(1, 11)), collected_book(lake.folder, "next", range(12, 21))]
+    counts = import_files(ImportRequest(paths, None), lake.settings).counts[PERPETUAL]
+    assert counts["books whose ids do not continue the last file, unknown until a snapshot"] == 1
+    assert counts["books without a snapshot"] == 1
+    assert [kind for (kind,) in values(lake, BOOK, PERPETUAL, "kind")].count("DELTA") == 10

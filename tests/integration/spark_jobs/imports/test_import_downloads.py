@@ -11,10 +11,12 @@ from relay.files.options import ReadOptions
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range, subtract
 from relay.model.tickers import parse_ticker
-from relay.protocol.v1.market_pb2 import Market
+from relay.protocol.v1.market_pb2 import Market, PastRows
 from relay.tables.port import FeedRange
 from relay.tables.reader import LocalTableReader
+from relay.tables.store.batches import FetchBatch
 from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.rules.fetch import fill_fetched
 from relay_client.cli.data import command as data
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.job import ImportRequest, import_files
@@ -155,6 +157,31 @@ def test_trades_whose_id_an_older_release_has_stored_as_their_number_are_not_dou
     assert sorted(market.column("amount")) == AMOUNTS
     market.load(download(trades), replace=True, complete=True)
     assert (market.column("exchange_trade_id"), market.missing()) == ([str(one) for _, one, _ in trades], [])
+
+
+@pytest.mark.parametrize("order", ["FORTH", "BACK", "BOTH"])
+def test_two_trades_under_the_consecutive_id_at_which_two_files_meet_are_both_kept(site, order):
+    market = OneMarket(site, f"{order}/USDT.BINANCE")
+    trades = [(at, 500 + n - (n >= 12), size) for n, (at, _, size) in enumerate(TRADES)]
+    days = [download(trades[:12]), download(trades[12:])]
+    for contents in {"FORTH": [days[:1], days[1:]], "BACK": [days[1:], days[:1]], "BOTH": [days]}[order]:
+        market.load(*contents)
+    assert market.load(*days).counts == {"already stored": 24}
+    assert (sorted(market.column("amount")), market.missing()) == (AMOUNTS, [])
+    assert sorted(market.column("trade_number")) == [-511, *range(500, 523)]
+
+
+def test_a_fetch_does_not_double_a_trade_whose_id_an_older_release_has_stored_as_its_number(site):
+    market = OneMarket(site, "FETCH/USDT.BITGET")
+    market.store_as_an_older_release(in_seconds(TRADES[:7]))
+    feed = OneMarket(site, "FEED/USDT.BITGET")
+    feed.record(TRADES)
+    rows = site.reader.snapshot(TICK).read(feed.ticker, EVERYTHING)
+    rows = rows.set_column(0, rows.schema.field(0), pa.repeat(market.ticker, len(rows)))
+    claimed = {"start": START_MS * 10**6, "end": (START_MS + 12_000) * 10**6}
+    record = PastRows(ticker=market.ticker, kind=TICK.name, source="api", fetched_at=1, spans=[claimed])
+    batch = FetchBatch(site.writer.version(TICK.storage.table), rows, [record])
+    assert sorted(fill_fetched(batch).rows["amount"].to_pylist()) == AMOUNTS[7:]
 
 
 @pytest.fixture
