@@ -11,7 +11,6 @@ from typing import Any
 import pyarrow as pa
 
 from ingestors.clock import system_clock
-from ingestors.exchanges.declared.declaration import DeclaredTrades
 from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, ExchangeDefinition, LocalNumbers
 from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
@@ -91,8 +90,7 @@ def _support(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str
     kinds = ["no" if kind not in served else "recorded" if kind in recorded else "stand-in" for kind in _SHOWN_KINDS]
     has_past = part.open_past is not None or part.past_side(context, host) is not None
     book = _FACTS["books"].get(label) or _FACTS["books"].get(name, "")
-    feeds = part.declaration.feeds if part.declaration else ()
-    if any(isinstance(feed, DeclaredTrades) and feed.past for feed in feeds):
+    if isinstance(ordering, LocalNumbers) and ordering.older is not None:
         has_past = True
         repair += ", or else by time"
     past = "yes" if has_past else "from its archive" if "tick" in part.past else "no"

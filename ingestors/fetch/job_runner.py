@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from typing import TypeVar
@@ -17,7 +17,7 @@ from ingestors.engine.markets.day_statistics import statistics_records
 from ingestors.engine.markets.listings import market_record
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.retry import GiveUp, RetryPolicy, ReturnJobUntilUnbanned
-from ingestors.engine.values import BARS, BarsPage, Listing
+from ingestors.engine.values import BARS, BarsPage, Listing, ListingStatus
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchivedBars
 from ingestors.exchanges.exchange import Exchange
 from ingestors.fetch.engine.attempt import HistoryEngine
@@ -145,7 +145,7 @@ class JobRunner:
 
     async def _run(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
         if request.type == work_pb2.DataRequest.SYMBOLS:
-            return await self._run_symbols_job(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
+            return await self._run_symbols_job(exchange, request, attempt)
         if request.type == work_pb2.DataRequest.STATISTICS:
             return await self._statistics(exchange, attempt)
         if request.type in (_Type.PAST, _Type.PAST_COST):
@@ -155,19 +155,23 @@ class JobRunner:
             return await self._shared_running_bar(exchange, request)
         return await self._run_history_job(exchange, request, attempt)
 
-    async def _run_symbols_job(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
+    async def _run_symbols_job(
+        self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog
+    ) -> JobResult:
         call = partial(self._call, attempt=attempt)
         try:
             lists, failures = await fetch_from_all_segments(exchange, call, lambda one, ask: ask(one.markets.all))
         except RelayError as error:
             return _error_to_job_result(error)
+        if request.only_if_new and not _has_new_market((listings for _, listings in lists), request.names):
+            return JobResult(True, 0)
         count = sum(len(listings) for _, listings in lists)
         for segment, listings in lists:
             for listing in listings.values():
                 market = self._build_market_record(segment, listing)
                 # Add the market list's id and size, so that a reader knows when it has the whole list and can tell
                 # which markets are no longer listed.
-                market.listing_id = listing_id
+                market.listing_id = f"{request.job_id}:{request.attempt}"
                 market.listing_count = count
                 await attempt.emit_market(market)
         await attempt.settle()
@@ -443,6 +447,13 @@ def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> st
     page_ns = max(1, params.period_seconds) * SECOND_NS * exchange.adapter.capabilities.page_rows_max
     requests = (params.end_time - params.start_time) // page_ns
     return f"about {requests:,} requests: {exchange.past.advice}" if requests >= LONG_FETCH_REQUESTS else ""
+
+
+def _has_new_market(lists: Iterable[Mapping[str, Listing]], stored: Iterable[work_pb2.StoredName]) -> bool:
+    """Return whether a market trades that the tables do not show as active."""
+    known = {name.ticker for name in stored if name.is_active}
+    listed = (item for listings in lists for item in listings.items())
+    return any(listing.status is ListingStatus.ACTIVE and ticker not in known for ticker, listing in listed)
 
 
 def _error_to_job_result(error: RelayError) -> JobResult:

@@ -56,6 +56,8 @@ class SocketFaultKind(StrEnum):
     """The client's pings are answered after ``delay_ms``."""
     REFUSE = "refuse"
     """Handshakes are answered with ``status``, HTML unless ``is_json``."""
+    DROP_HANDSHAKE = "drop_handshake"
+    """The connection is closed before its handshake is answered, as by a load balancer that restarts."""
     MAINTENANCE = "maintenance"
     """Kraken reports the status ``maintenance`` to open and new connections, and ``online`` once this is cleared."""
     SHUTDOWN = "shutdown"

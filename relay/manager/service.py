@@ -219,6 +219,7 @@ class ManagerService:
             feeds=self._realtime,
             lag_max_ns=self._settings.archive_lag_seconds * SECOND_NS,
             fetch_symbols=self._symbols.refresh,
+            poll_symbols=self._symbols.poll,
             now_ns=now_ns,
         )
         self._handler = RequestHandler(
@@ -475,7 +476,7 @@ class ManagerService:
     def _execute(self, commands: Sequence[Command], *, now_ns: int) -> None:
         if not commands:
             return
-        self._names.add_to(commands)
+        self._names.add_to(commands, polls=self._symbols.polls)
         try:
             unreachable = self._executor.execute(commands, now_ns=now_ns)
         except StorageError as error:

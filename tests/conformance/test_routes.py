@@ -46,6 +46,7 @@ FETCHED_BY = {
     ("BINANCE", True, "tick"): ("api", "archive", "file"),
     ("COINBASE", False, "tick"): ("api",),
     ("KRAKEN", False, "tick"): ("api",),
+    ("BINANCEUS", False, "tick"): ("api",),
     ("KRAKENFUTURES", True, "tick"): ("api",),
     **{(name, one, "tick"): ("api",) for name in ("GATE", "BITGET") for one in (False, True)},
     ("DERIBIT", True, "tick"): ("archive",),

@@ -442,6 +442,9 @@ class Ingestor:
         if exchange.is_rest_down:
             return JobResult(False, 0, "EXCHANGE_ERROR", "HTTP 502")
         if request.type == DataRequest.SYMBOLS:
+            active = {ticker for ticker, market in exchange.markets.items() if market.is_listed}
+            if request.only_if_new and active <= {name.ticker for name in request.names if name.is_active}:
+                return JobResult(True, 0)
             store_markets(self._world.tables, exchange)
         return JobResult(True, len(exchange.markets))
 

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, ClassVar, Literal, cast
 
 from pydantic import BeforeValidator, Field
 
 from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.books import book_sync
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
-from ingestors.exchanges.binanceus.rest import BinanceUsAdapter, recent_trades
+from ingestors.exchanges.binanceus.rest import BinanceUsAdapter
 from ingestors.exchanges.binanceus.socket import BinanceUsBooks, BinanceUsQuotes, BinanceUsTrades
+from ingestors.exchanges.binanceus.trades import trade_pages
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, LiveSide, LocalNumbers, RestSide
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.past.trade_pages import TradePages
 from ingestors.feeds.engine.ordering import Rising
 
 __all__ = ["DEFINITION", "BinanceUsSettings"]
@@ -47,7 +49,12 @@ def _open_rest(context: _Context) -> RestSide:
 
 
 def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
-    return LiveSide("socket_url", BinanceUsTrades, LocalNumbers(partial(recent_trades, host, context.clock)))
+    pages = trade_pages(host, context.clock)
+    return LiveSide("socket_url", BinanceUsTrades, LocalNumbers(pages.recent, older=pages.older))
+
+
+def _open_past_trades(context: _Context, rest: RestSide) -> list[TradePages]:
+    return [trade_pages(cast("HostClient", rest.host), context.clock)]
 
 
 def _open_books(context: _Context, host: HostClient) -> LiveSide:
@@ -64,5 +71,6 @@ DEFINITION = ExchangeDefinition(
     BinanceUsSettings,
     _open_rest,
     live={"tick": _open_ticks, "book": _open_books, "quote": _open_quotes},
+    past={"tick": _open_past_trades},
     best_prices=partial(open_best_prices, "/api/v3/ticker/bookTicker"),
 )

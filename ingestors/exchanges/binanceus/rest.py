@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, ClassVar
 
-from ingestors.clock import Clock
 from ingestors.engine.values import Listing
-from ingestors.exchanges.binance.fills import read_single_trade
 from ingestors.exchanges.binance.rest import BinanceAdapter
-from ingestors.exchanges.binanceus.socket import unnumbered
 from ingestors.exchanges.http import HostClient
-from ingestors.exchanges.numbers import as_list
-from ingestors.exchanges.trade_paging import read_recent
-from ingestors.feeds.engine.values import LiveTrade
 from relay.model.periods import MINUTE_SECONDS
 
-__all__ = ["ASSETS", "BinanceUsAdapter", "recent_trades"]
+__all__ = ["ASSETS", "BinanceUsAdapter"]
 
 ASSETS = {"XBT": "BTC", "BCHSV": "BSV", "YOYO": "YOYOW"}
 """The assets that ccxt renames. Stored tickers depend on them."""
@@ -40,11 +34,3 @@ class BinanceUsAdapter(BinanceAdapter):
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
         assets = {key: ASSETS.get(entry[key], entry[key]) for key in ("baseAsset", "quoteAsset")}
         return super()._listing({**entry, **assets})
-
-
-async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Sequence[LiveTrade]:
-    """Return the newest 1,000 trades, oldest first."""
-    answer = await host.get("/api/v3/trades", {"symbol": listing.native_symbol, "limit": 1_000}, weight=25)
-    newest_first = as_list(answer.json, "trades")[::-1]
-    trades = read_recent(newest_first, read_single_trade, listing=listing, received_ns=clock.wall_ns())
-    return [unnumbered(trade) for trade in trades]

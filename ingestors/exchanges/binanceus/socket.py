@@ -10,7 +10,8 @@ import msgspec
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol
 from ingestors.exchanges.binance.socket import LIMITS, BinanceProtocol
-from ingestors.feeds.engine.values import BadMessage, FeedEvent, LiveLimits, LiveTrade, Trades
+from ingestors.feeds.engine.skipped_ids import SkippedIdDetector
+from ingestors.feeds.engine.values import FeedEvent, LiveLimits, LiveTrade, Trades
 from relay.model.periods import SECOND_NS
 
 __all__ = ["BinanceUsBooks", "BinanceUsQuotes", "BinanceUsTrades", "unnumbered"]
@@ -48,15 +49,15 @@ class BinanceUsQuotes(_UsProtocol, BinanceQuoteProtocol):
 
 
 class BinanceUsTrades(_UsProtocol):
-    """Trades. A skipped id interrupts the feed, which then takes the missing trades from the recent ones."""
+    """Trades. A skipped id interrupts the feed, which then fetches the missing trades."""
 
     def __init__(self, *, stream: str = "trade") -> None:
         super().__init__(stream=stream)
-        self._last_ids: dict[str, int] = {}
+        self._skips = SkippedIdDetector()
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
-            self._last_ids.pop(str(listing.ticker), None)
+            self._skips.forget(str(listing.ticker))
         return super().unsubscribe(listings)
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -65,9 +66,5 @@ class BinanceUsTrades(_UsProtocol):
             return events
         ticker = events[0].ticker
         [trade] = events[0].trades
-        last = self._last_ids.get(ticker, trade.number)
-        self._last_ids[ticker] = trade.number
         trades = Trades(ticker, (unnumbered(trade, is_single=self._is_single),))
-        if trade.number > last + 1:
-            return BadMessage(ticker, f"expected the trade {last + 1}, got {trade.number}", is_skipped=True), trades
-        return (trades,)
+        return self._skips.checked(trades, (trade.number,))

@@ -154,7 +154,8 @@ class PastTradesCall(RestCall):
     """Returns the newest trades before a time, with the ids that the stream gives them.
 
     Its URL names that time as ``$until_s``, ``$until_ms`` or ``$until_iso``. If the exchange needs a start too, that is
-    ``$since_s`` or ``$since_ms``, up to a week earlier.
+    ``$since_s`` or ``$since_ms``, up to a week earlier. An exchange that serves one UTC day at a time takes
+    ``$days_ago`` and the time of day ``$until_hms``, which are left out for today and for a day's end.
 
     Attributes:
         cursor: is added to the query where one instant has more trades than a page holds. It has ``$before_id``, below
@@ -169,6 +170,11 @@ class PastTradesCall(RestCall):
     step_ns: int = SECOND_NS
     kept_days: int | None = None
     advice: str = ""
+
+    @property
+    def is_daily(self) -> bool:
+        """Whether it serves one day at a time."""
+        return "$days_ago" in self.url
 
 
 @dataclass(frozen=True, eq=False)

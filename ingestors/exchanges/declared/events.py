@@ -14,7 +14,8 @@ from ingestors.exchanges.declared.forms import FeedForms
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.quotes import level_json, quote_of_levels
 from ingestors.exchanges.trade_parsing import Scale, make_trade, make_unnumbered
-from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, LiveTrade, Messages, Trades
+from ingestors.feeds.engine.skipped_ids import SkippedIdDetector
+from ingestors.feeds.engine.values import BookChange, FeedEvent, LiveTrade, Messages, Trades
 from relay.model.books.evidence import BookEvidence
 from relay.model.books.levels import PriceLevels
 from relay.model.periods import SECOND_NS
@@ -75,7 +76,7 @@ class EventBuilder(ABC):
 class _TradeBuilder(EventBuilder):
     def __init__(self, forms: FeedForms) -> None:
         super().__init__(forms)
-        self._counts: dict[str, int] = {}
+        self._skips = SkippedIdDetector()
 
     def build(self, scale: Scale, rows: list[MessageRow], received_ns: int) -> Sequence[FeedEvent]:
         trades = [trade_of(row, scale, received_ns) for row in rows]
@@ -85,20 +86,10 @@ class _TradeBuilder(EventBuilder):
         event = Trades(scale.ticker, trades, is_snapshot)
         if rows[0].previous is None:
             return (event,)
-        return (*self._gaps(scale.ticker, rows), event)
+        return self._skips.checked(event, [trade.sequence or 0 for trade in trades])
 
     def on_interrupted(self, ticker: str) -> None:
-        self._counts.pop(ticker, None)
-
-    def _gaps(self, ticker: str, rows: list[MessageRow]) -> list[BadMessage]:
-        """Report trades that a ``COUNTER`` has skipped. The feed then fetches them, or marks their time as missing."""
-        counts = [row.sequence or 0 for row in rows]
-        last = self._counts.get(ticker)
-        self._counts[ticker] = max(counts)
-        if last is None or min(counts) <= last + 1:
-            return []
-        text = f"expected the trade with the sequence number {last + 1}, found {min(counts)}"
-        return [BadMessage(ticker, text, is_skipped=True)]
+        self._skips.forget(ticker)
 
 
 class _QuoteBuilder(EventBuilder):

@@ -22,7 +22,7 @@ from ingestors.exchanges.past.trade_pages import PageCursor
 from ingestors.exchanges.trade_paging import read_recent
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.feeds.engine.values import BookChange, LiveTrade
-from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.periods import DAY_NS, MILLISECOND_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.protocol.v1.book_pb2 import Quote
@@ -71,9 +71,6 @@ class RestCaller:
 
     async def past_trades(self, listing: Listing, window: Range, cursor: PageCursor | None) -> Sequence[LiveTrade]:
         """Return the newest trades of a range, oldest first. The call must be a ``PastTradesCall``."""
-        call = cast("PastTradesCall", self._call)
-        if cursor is not None and not call.cursor:
-            return ()
         values: dict[str, object] = {
             "since_s": window.start_ns // SECOND_NS,
             "since_ms": window.start_ns // MILLISECOND_NS,
@@ -81,6 +78,21 @@ class RestCaller:
             "until_ms": window.end_ns // MILLISECOND_NS,
             "until_iso": format_ns(window.end_ns),
         }
+        return await self._past_trades(listing, values, cursor)
+
+    async def trades_of_day(
+        self, listing: Listing, days_ago: int, until_ns: int, cursor: PageCursor | None
+    ) -> Sequence[LiveTrade]:
+        """Return a day's newest trades before a time of day, oldest first. The call must be a daily one."""
+        time_of_day = "" if until_ns >= DAY_NS or cursor else format_ns(until_ns)[11:19]
+        return await self._past_trades(listing, {"days_ago": days_ago or "", "until_hms": time_of_day}, cursor)
+
+    async def _past_trades(
+        self, listing: Listing, values: dict[str, object], cursor: PageCursor | None
+    ) -> Sequence[LiveTrade]:
+        call = cast("PastTradesCall", self._call)
+        if cursor is not None and not call.cursor:
+            return ()
         url = call.url
         if cursor is not None:
             url += f"&{call.cursor}"

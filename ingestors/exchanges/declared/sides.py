@@ -35,6 +35,7 @@ from ingestors.exchanges.definition import (
     SteadyState,
 )
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.past.daily_pages import DailyPages
 from ingestors.exchanges.past.trade_pages import TradePages
 from ingestors.exchanges.settings import SettingsT
 from ingestors.feeds.engine.values import LiveTrade
@@ -74,8 +75,11 @@ def _trade_pages(
     segment: DeclaredSegment, past: PastTradesCall, recent: RestCall, context: AdapterContext[Any], host: HostClient
 ) -> TradePages:
     caller = partial(RestCaller, variables=segment.variables, host=host, clock=context.clock)
+    page = caller(past).past_trades
+    if past.is_daily:
+        page = DailyPages(caller(past).trades_of_day, context.clock.wall_ns, past.rows_max, past.kept_days or 0).page
     return TradePages(
-        caller(past).past_trades,
+        page,
         caller(recent).recent_trades,
         reached_ns=lambda: context.clock.wall_ns() - host.clock_lead_ns(),
         step_ns=past.step_ns,

@@ -20,7 +20,7 @@ from relay.model.ranges import Range, intersect, union
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["PageCursor", "TradePages"]
+__all__ = ["Page", "PageCursor", "TradePages"]
 
 _SETTLING_NS = 65 * SECOND_NS
 """Newer trades are left to the feed, because the sink looks for stored copies only of trades older than a minute."""

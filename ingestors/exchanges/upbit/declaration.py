@@ -15,6 +15,7 @@ from ingestors.exchanges.declared.declaration import (
     DeclaredSegment,
     DeclaredTrades,
     ErrorReply,
+    PastTradesCall,
     RestCall,
     SocketApi,
 )
@@ -81,6 +82,13 @@ _TRADES = DeclaredChannel(
     "trade", {**_TRADE, "stream_type": "REALTIME"}, snapshot={**_TRADE, "stream_type": "SNAPSHOT"}
 )
 _RECENT = RestCall("/v1/trades/ticks?market=$symbol&count=200", [{**_FILL, "timestamp": f.TIME_MS}], rows_max=200)
+_PAST = PastTradesCall(
+    f"{_RECENT.url}&days_ago=$days_ago&to=$until_hms",
+    _RECENT.answer,
+    rows_max=200,
+    cursor="cursor=$before_id",
+    kept_days=7,
+)
 
 _LEVELS = {"timestamp": f.TIME_MS, "orderbook_units": _paired_levels("bid_price", "bid_size", "ask_price", "ask_size")}
 _BOOK = {**_HEAD, **_LEVELS, **unread("total_ask_size total_bid_size level stream_type")}
@@ -93,7 +101,7 @@ _SIMPLE_BOOK = {**_SIMPLE_HEAD, "tms": f.TIME_MS, "obu": _paired_levels("bp", "b
 
 SPOT = DeclaredSegment(
     [
-        DeclaredTrades(_SOCKET, _TRADES, recent=_RECENT),
+        DeclaredTrades(_SOCKET, _TRADES, recent=_RECENT, past=_PAST),
         DeclaredBooks(_SOCKET, DeclaredChannel("orderbook", snapshot=_BOOK), depth=_DEPTH),
     ],
     best_prices=RestCall("/v1/orderbook?markets=$symbols", [{"market": "$symbol", **_LEVELS}], rows_max=100),

@@ -13,7 +13,7 @@ from ingestors.feeds.engine.values import LiveTrade
 from relay.model.evidence import Span
 from relay.model.periods import MILLISECOND_NS, SECOND_NS, align_down_ns
 
-__all__ = ["HoleBeforeRun", "RecoveredTrades", "whole_from_ns"]
+__all__ = ["HoleBeforeRun", "RecoveredTrades", "time_step_ns", "whole_from_ns"]
 
 _TRADES_MAX = 10_000
 """More would not fit into one log record."""
@@ -29,9 +29,13 @@ class RecoveredTrades(NamedTuple):
 
 def whole_from_ns(page: Sequence[LiveTrade]) -> int:
     """Return the time from which a page has every trade. Its oldest trade may share a rounded time with absent ones."""
-    oldest_ns = page[0].time_ns
-    step_ns = MILLISECOND_NS if oldest_ns % SECOND_NS else SECOND_NS
-    return (oldest_ns // step_ns + 1) * step_ns
+    step_ns = time_step_ns(page[0])
+    return (page[0].time_ns // step_ns + 1) * step_ns
+
+
+def time_step_ns(trade: LiveTrade) -> int:
+    """Return the coarsest unit to which an exchange may have rounded a trade's time down."""
+    return MILLISECOND_NS if trade.time_ns % SECOND_NS else SECOND_NS
 
 
 class HoleBeforeRun:
@@ -64,36 +68,35 @@ class HoleBeforeRun:
 
     def recover(
         self, page: Sequence[LiveTrade], is_numbered: Callable[[str], bool], *, is_snapshot: bool = False
-    ) -> RecoveredTrades | None:
-        """Return what a page adds; None if that is nothing.
+    ) -> list[RecoveredTrades]:
+        """Return what a page adds.
 
         Args:
             page: trades without a gap between them, oldest first.
             is_numbered: returns whether the feed has numbered the trade with an id.
         """
         if not page or self.is_closed:
-            return None
+            return []
         first = self.first
         at = next((index for index, one in enumerate(page) if first and one.native_id == first.native_id), None)
         if first is None or at is None:
             self.is_closed = first is not None and page[-1].time_ns > first.time_ns
             earlier = [one for one in page if first is None or one.time_ns < first.time_ns]
-            return self._recovered(page, earlier, until_ns=earlier[-1].time_ns) if earlier else None
+            return self._parts(page, earlier, until_ns=earlier[-1].time_ns) if earlier else []
         # The recent trades usually reach further back than a snapshot.
         self.is_closed = not is_snapshot or whole_from_ns(page) <= self.from_ns
         # REST may order the trades of one instant differently than the stream, which has begun among them.
         level = [one for one in page if one.time_ns == page[at].time_ns and not is_numbered(one.native_id)]
         trades = [*(one for one in page[:at] if one.time_ns != page[at].time_ns), *level]
-        shares_instant = any(one.time_ns >= first.time_ns for one in trades)
-        found = self._recovered(page, trades, until_ns=first.time_ns + shares_instant)
-        if found is None or shares_instant or not found.spans:
-            return found
+        if any(one.time_ns >= first.time_ns for one in trades):
+            return self._parts(page, trades, until_ns=first.time_ns + 1)
         # This span names the run's first trade, so it has no effect until the sink has stored that.
-        return found._replace(spans=[*found.spans, Span(first.time_ns, first.time_ns + 1, first=first.number)])
+        at_first = Span(first.time_ns, first.time_ns + 1, first=first.number)
+        return self._parts(page, trades, at_first, until_ns=first.time_ns)
 
-    def _recovered(
-        self, page: Sequence[LiveTrade], trades: Sequence[LiveTrade], *, until_ns: int
-    ) -> RecoveredTrades | None:
+    def _parts(
+        self, page: Sequence[LiveTrade], trades: Sequence[LiveTrade], *more: Span, until_ns: int
+    ) -> list[RecoveredTrades]:
         # The page's times may be rounded down further than that of the last known trade.
         start_ns = align_down_ns(self.from_ns, 1)
         wanted = [one for one in trades if one.time_ns >= start_ns]
@@ -101,5 +104,8 @@ class HoleBeforeRun:
         if len(wanted) > _TRADES_MAX:
             wanted = wanted[-_TRADES_MAX:]
             start_ns = whole_from_ns(wanted)
-        spans = [Span(start_ns, until_ns)] if start_ns < until_ns else []
-        return RecoveredTrades(wanted, spans) if wanted or spans else None
+        spans = [Span(start_ns, until_ns), *more] if start_ns < until_ns else []
+        # The oldest instant goes alone, or the consecutive numbers of the stored trades would prove its time too.
+        oldest = RecoveredTrades([one for one in wanted if one.time_ns < start_ns], ())
+        others = RecoveredTrades([one for one in wanted if one.time_ns >= start_ns], spans)
+        return [part for part in (oldest, others) if part.trades or part.spans]

@@ -8,7 +8,7 @@ starts, and the skipped numbers are a gap.
 from __future__ import annotations
 
 import re
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Iterable, Sequence
 from enum import Enum
 from itertools import islice
@@ -27,6 +27,7 @@ _REMEMBERED_MAX = 5_000
 """The trade ids kept for deduplication: more than any exchange repeats or returns as recent trades."""
 _PASSED_ON_MAX = 200
 """How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
+_SET_ASIDE_MAX = 100
 _COMPOSITE_ID = re.compile(r".+( \d+){4}")
 
 
@@ -61,6 +62,7 @@ class LocalNumbering:
         self._began_ns = 0
         self._seen: OrderedDict[str, None] = OrderedDict()
         self._held: list[LiveTrade] = []
+        self._set_aside = deque[Sequence[LiveTrade]](maxlen=_SET_ASIDE_MAX)
         self._join_point: JoinPoint | None = None
         self._behind: list[LiveTrade] = []
         self._is_replaced = False
@@ -153,13 +155,29 @@ class LocalNumbering:
             self.is_interrupted = True
         if not self.is_interrupted:
             return self._number_new_trades(new)
-        if not self._held and self._join_point is None:
+        held = {trade.native_id for trade in self._held}
+        if any(trade.native_id in held for trade in new):
+            self._held += [trade for trade in new if trade.native_id not in held]
+        elif self._join_point is not None or (held and new and new[0].time_ns < self._held[0].time_ns):
+            self._set_aside.append(new)
+        elif new:
+            # Trades may be missing before this snapshot too, so a page must reach it and not only the held ones.
+            self._set_aside.append(self._held)
             self._held = new
         return []
+
+    def take_set_aside(self) -> list[Sequence[LiveTrade]]:
+        """Return the trades that came during the interruption but cannot begin the next run, each part unbroken."""
+        parts = [part for part in self._set_aside if part]
+        self._set_aside.clear()
+        return parts
 
     def begin_with_newest(self, page: Sequence[LiveTrade]) -> list[LiveTrade]:
         """Begin a run with a page's newest instant, so that a quiet market has a last trade before its next one."""
         newest = [one for one in page if one.time_ns == page[-1].time_ns]
+        if len(newest) == len(page) and not page[0].time_ns % SECOND_NS:
+            # The page may have only a part of this second.
+            return []
         for trade in newest:
             self._seen.pop(trade.native_id, None)
         return self._number_new_trades(newest)
@@ -230,6 +248,7 @@ class LocalNumbering:
         """End the interruption, and return the held trades."""
         held = self._held
         self._held = []
+        self._set_aside.clear()
         self.is_interrupted = False
         self._is_replaced = False
         return held

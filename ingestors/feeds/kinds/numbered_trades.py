@@ -10,7 +10,7 @@ from typing import Any
 from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.feeds.engine.commands import FeedPhase
-from ingestors.feeds.engine.hole_before_run import HoleBeforeRun
+from ingestors.feeds.engine.hole_before_run import HoleBeforeRun, time_step_ns
 from ingestors.feeds.engine.local_numbers import InterruptionCoverage, LocalNumbering
 from ingestors.feeds.engine.resumption import last_ids_of
 from ingestors.feeds.engine.values import (
@@ -186,7 +186,9 @@ class NumberedTradeFeed(TradeFeed):
     def _resume_without_live_trade(self, page: Sequence[LiveTrade]) -> Sequence[LiveTrade]:
         """End the interruption before a run by a page that reaches the subscription. Return the numbered trades."""
         known_ns, _ = self._engine.times_ns
-        if not page or not known_ns or page[-1].time_ns <= known_ns - MILLISECOND_NS or not self._is_writing():
+        if not page or not known_ns or not self._is_writing():
+            return ()
+        if page[-1].time_ns + time_step_ns(page[-1]) <= known_ns:
             return ()
         if page[-1].time_ns < known_ns + MILLISECOND_NS:
             self._report_latest(self._engine.last_number or 0, known_ns)
@@ -284,12 +286,13 @@ class NumberedTradeFeed(TradeFeed):
             without: a page that the caller passes on itself.
         """
         self._recent.cancel()
+        snapshots = self._numbering.take_set_aside()
         pages = self._recent.take_pages()
         self._is_unconfirmed = False
         with self.gate.closed():
             self._holes.append(HoleBeforeRun(self._engine.times_ns[0]))
             self._forward_trades_to_engine(self._numbering.restart(pages[-1] if pages else ()))
-            for page in pages:
+            for page in (*snapshots, *pages):
                 if page is not without:
                     self._recover(page, self._numbering.has_seen)
 
@@ -306,9 +309,9 @@ class NumberedTradeFeed(TradeFeed):
         self, page: Sequence[LiveTrade], is_numbered: Callable[[str], bool], *, is_snapshot: bool = False
     ) -> None:
         for hole in self._holes:
-            recovered = hole.recover(page, is_numbered, is_snapshot=is_snapshot)
-            if recovered is not None and self._is_writing():
-                self._recovered.append(recovered, self.market.listing)
+            for recovered in hole.recover(page, is_numbered, is_snapshot=is_snapshot):
+                if self._is_writing():
+                    self._recovered.append(recovered, self.market.listing)
 
     def _report_latest(self, number: int, time_ns: int) -> None:
         if self._is_leased():

@@ -58,6 +58,9 @@ class ExchangeSocketServer:
         """Return the handler of a path, which is also its name in the request log."""
 
         async def serve(request: web.Request) -> web.StreamResponse:
+            if self._hub.faults.take(SocketFaultKind.DROP_HANDSHAKE, self._hub.name) and request.transport is not None:
+                request.transport.close()
+                return web.Response(status=500)
             refusal = self._handshake_refusal(request)
             session = refusal or self._make_session(request)
             status = session.status if isinstance(session, web.Response) else 101

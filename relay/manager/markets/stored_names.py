@@ -10,6 +10,7 @@ from relay.errors import RelayError
 from relay.manager.engine.commands import Command, SendWork
 from relay.manager.workers import WorkerPool
 from relay.model.periods import SECOND_NS
+from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.work_pb2 import DataRequest, StoredName
 from relay.tables.port import TableReader
 
@@ -54,14 +55,19 @@ class StoredNames:
             self._is_reading = True
             self._task_queue.submit(self._read, self._on_read)
 
-    def add_to(self, commands: Iterable[Command]) -> None:
-        """Put the names into the jobs that are about to be sent."""
+    def add_to(self, commands: Iterable[Command], *, polls: Collection[str] = ()) -> None:
+        """Put the names into the jobs that are about to be sent.
+
+        Args:
+            polls: the ids of the jobs that only look for new markets.
+        """
         for command in commands:
             request = command.message if isinstance(command, SendWork) else None
             if isinstance(request, DataRequest):
                 names = self._names.get(request.ticker.rpartition(".")[2], {})
                 if request.type in (DataRequest.SYMBOLS, DataRequest.STATISTICS):
                     request.names.extend(names.values())
+                    request.only_if_new = request.job_id in polls
                 elif request.ticker in names:
                     request.names.append(names[request.ticker])
 
@@ -75,6 +81,7 @@ class StoredNames:
         for market in markets:
             name = StoredName(ticker=market.market_id, native_symbol=market.native_symbol)
             name.is_alias = bool(market.alias_of)
+            name.is_active = market.status == Market.ACTIVE
             names.setdefault(market.exchange_id, {})[market.market_id] = name
         return names
 

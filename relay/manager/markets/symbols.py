@@ -35,6 +35,9 @@ class SymbolService:
     Args:
         table: where SYMBOLS jobs live.
         schedule: when symbols are fetched although nobody asks.
+
+    Attributes:
+        polls: the ids of the running jobs that only look for new markets, each with its start.
     """
 
     def __init__(
@@ -46,6 +49,9 @@ class SymbolService:
         self._new_id = new_id
         self._started_ns: dict[str, int] = {}
         self._last_jobs: dict[str, Job] = {}
+        self.polls: dict[str, int] = {}
+        self._after_poll: set[str] = set()
+        """The exchanges whose whole list is to be fetched once their poll has ended."""
         self._fetched: dict[str, int] = {}
         self._known_ns: dict[str, int] = {}
         """By exchange, the start of the last fetch whose markets were all found in the table."""
@@ -69,16 +75,34 @@ class SymbolService:
         commands: list[Command] = []
         for exchange in self._schedule.due(served, now_ns=now_ns):
             commands += self._fetch(exchange, now_ns=now_ns)
+        for exchange in sorted(self._after_poll):
+            commands += self.refresh(exchange, now_ns)
         return commands
 
     def refresh(self, exchange: str, now_ns: int) -> list[Command]:
         """Fetch an exchange's symbols, unless that has just been done."""
+        if self._is_polling(exchange):
+            self._after_poll.add(exchange)
+            return []
+        self._after_poll.discard(exchange)
         return self._fetch(exchange, now_ns=now_ns)
+
+    def poll(self, exchange: str, now_ns: int) -> list[Command]:
+        """Look for new markets. The list is logged only if it has one, so an unchanged list costs no commit."""
+        if not self._is_due(exchange, now_ns=now_ns):
+            return []
+        job_id = self._new_id()
+        self.polls[job_id] = now_ns
+        return self._table.start_exchange_fetch(JobKind.SYMBOLS, exchange, job_id=job_id, now_ns=now_ns)
 
     def ended(self, job: Job, *, now_ns: int) -> None:
         """Record the end of a symbols fetch, and schedule the next."""
         if job.kind is not JobKind.SYMBOLS:
             return
+        if (polled_ns := self.polls.pop(job.job_id, None)) is not None:
+            if job.error_code or not job.progress_rows:
+                return
+            self._started_ns[job.exchange] = polled_ns
         self._last_jobs[job.exchange] = job
         if job.error_code:
             self._schedule.failed(job.exchange, now_ns=now_ns)
@@ -126,7 +150,7 @@ class SymbolService:
         """Answer from the table. Start a fetch if the table lacks the markets or the query asks for a refresh."""
         question = found.question
         exchanges = [question.exchange] if question.exchange else sorted(self._exchanges)
-        due = question.query.refresh and any(self._is_due(e, now_ns=now_ns) for e in exchanges)
+        due = question.query.refresh and any(self._is_due(e, now_ns=now_ns) or self._is_polling(e) for e in exchanges)
         # The stored list may lack contracts because an older release fetched it, or because their host refused the
         # request.
         due = due or (found.lacks_contracts and any(e not in self._started_ns for e in exchanges))
@@ -240,6 +264,10 @@ class SymbolService:
 
     def _is_fetch_running(self, exchange: str) -> bool:
         return self._table.exchange_fetch(JobKind.SYMBOLS, exchange) is not None
+
+    def _is_polling(self, exchange: str) -> bool:
+        running = self._table.exchange_fetch(JobKind.SYMBOLS, exchange)
+        return running is not None and running.job_id in self.polls
 
     def _fetch(self, exchange: str, *, now_ns: int) -> list[Command]:
         if not self._is_due(exchange, now_ns=now_ns):

@@ -10,6 +10,7 @@ import structlog
 
 from relay.errors import PeerError, RelayError
 from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
+from relay.manager.engine.exchange_schedule import is_due
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.recordings.engine.backfills import Backfill, unfinished_backfills
 from relay.manager.recordings.engine.change_notices import ChangeNotices
@@ -44,6 +45,10 @@ _CHECK_NS_PER_PROBLEM = SECOND_NS // 200
 """The interval between health checks grows with the problems, because a check visits each."""
 _COMPARE_EVERY_NS = 20 * SECOND_NS
 _LISTINGS_EVERY_NS = HOUR_NS
+_POLL_EVERY_NS = 60 * SECOND_NS
+"""How often the exchanges of a pattern are asked for new markets."""
+_LIST_ARRIVAL_NS = 30 * SECOND_NS
+"""For this long after a fetch of markets, the table is read often, until it has changed."""
 _LOGGED_AS = {
     "stalled_recording": "recording_stalled",
     "recovered_recording": "recording_recovered",
@@ -120,6 +125,7 @@ class Recorder:
             could make them overdue.
         lag_max_ns: how long a feed's rows may take to reach the tables.
         fetch_symbols: starts a fetch of an exchange's markets.
+        poll_symbols: starts one that is stored only if it has a new market.
     """
 
     def __init__(
@@ -132,6 +138,7 @@ class Recorder:
         feeds: FeedStates,
         lag_max_ns: int,
         fetch_symbols: Callable[[str, int], list[Command]],
+        poll_symbols: Callable[[str, int], list[Command]],
         now_ns: int,
     ) -> None:
         self.recordings = recordings
@@ -151,6 +158,9 @@ class Recorder:
         self._losses_due_ns = 0
         self._unsaved: set[str] = set()
         self._fetch_symbols = fetch_symbols
+        self._poll_symbols = poll_symbols
+        self._poll_due_ns = now_ns + _POLL_EVERY_NS
+        self._list_awaited_until_ns = 0
         self._markets: ActiveMarkets | None = None
         self._ended: EndedMarkets = {}
         self._served: frozenset[str] = frozenset()
@@ -226,6 +236,10 @@ class Recorder:
         commands = self._reconciler.start(now_ns)
         for exchange in sorted(self._take_due_listings(now_ns)):
             commands += self._fetch_symbols(exchange, now_ns)
+        if is_due(self._poll_due_ns, now_ns=now_ns, most_ns=_POLL_EVERY_NS):
+            self._poll_due_ns = now_ns + _POLL_EVERY_NS
+            for exchange in sorted(self._exchanges_of_patterns()):
+                commands += self._poll_symbols(exchange, now_ns)
         return commands
 
     def news(self, now_ns: int) -> list[UserEvent]:
@@ -272,10 +286,15 @@ class Recorder:
 
     def ended(self, end: EndJob, *, now_ns: int) -> None:
         """Handle the end of any job."""
-        if end.job.kind is JobKind.SYMBOLS:
+        if end.job.kind is JobKind.SYMBOLS and end.job.progress_rows:
+            self._list_awaited_until_ns = now_ns + _LIST_ARRIVAL_NS
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
         if end.evidence is not None:
             self._reconciler.ended(end.job, end.evidence, now_ns=now_ns)
+
+    def _exchanges_of_patterns(self) -> set[str]:
+        names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
+        return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
 
     def _take_due_listings(self, now_ns: int) -> set[str]:
         """Return the exchanges whose markets are to be fetched: hourly, and once when a listed market seems gone."""
@@ -326,6 +345,10 @@ class Recorder:
             self.health.read_error = str(result)
         else:
             active, self._ended = result
+            if active == self._markets and 0 < self._list_awaited_until_ns - now_ns <= _LIST_ARRIVAL_NS:
+                self._read_due_ns = min(self._read_due_ns, now_ns + 2 * _READ_SOON_NS)
+            else:
+                self._list_awaited_until_ns = 0
             self._markets = active or None
         self.recordings.resolve(self._markets, self._ended)
         # A new platform stores the markets of one exchange after the other, some seconds after it has fetched them.

@@ -214,8 +214,10 @@ def _compared_rows(kind: Kind, rows: pa.Table) -> pa.Table:
 def unambiguous_content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
     """Return a text that identifies each row's message, or null if two different messages could give the same text."""
     if kind is TICK:
-        names = "time_ns", "exchange_trade_id", *matching_of(TICK).values
-        columns = (rows[name].cast(pa.string()) for name in names)
+        # One attempt may have a trade from the stream, and another from a page with coarser times.
+        times = pc.if_else(rows["exchange_trade_id"].is_valid(), pc.divide(rows["time_ns"], SECOND_NS), rows["time_ns"])
+        names = "exchange_trade_id", *matching_of(TICK).values
+        columns = (column.cast(pa.string()) for column in (times, *(rows[name] for name in names)))
         return pc.binary_join_element_wise(*columns, " ", null_handling="replace").combine_chunks()
     is_placed = pc.not_equal(rows["time_ns"], rows["received_ns"]).fill_null(True)
     if "sequence" in rows.column_names:

@@ -5,6 +5,7 @@ They confirm subscriptions and send nothing else, so that thousands of markets a
 
 import asyncio
 import json
+import math
 import re
 from contextlib import contextmanager
 from decimal import Decimal
@@ -146,7 +147,9 @@ class LimitedExchange:
     Attributes:
         segment, settings: what selects the API in the product.
         is_mute: open connections answer nothing, not even pings.
-        outage: "refused" if attempts to connect fail at once, "silent" if they time out; empty without one.
+        outage: "refused" if attempts to connect fail at once, "silent" if they time out, "errors" if they get HTTP 503;
+            empty without one.
+        names_max: a request for more markets closes the connection.
         handshakes: the times of the attempts that have reached it.
     """
 
@@ -165,6 +168,7 @@ class LimitedExchange:
         self.handshakes = []
         self.ping_frames = 0
         self.outage = ""
+        self.names_max = math.inf
         self.is_mute = False
 
     @contextmanager
@@ -188,6 +192,9 @@ class LimitedExchange:
         """For a subclass that sends data."""
 
     async def _open(self, socket, _url, **_):
+        if self.outage == "errors":
+            await elapse(_HANDSHAKE)
+            return CallOutcome(OutcomeKind.TRANSIENT, "HTTP 503", status=503)
         if self.outage:
             await elapse(_TCP_TIMEOUT if self.outage == "silent" else 0)
             return _UNREACHABLE
@@ -284,6 +291,9 @@ class _Socket:
             self.send([b"pong"])
             return
         is_on, names, answers = self._exchange.read(json.loads(data))
+        if len(names) > self._exchange.names_max:
+            self.end()
+            return
         wanted = self.names | set(names) if is_on else self.names - set(names)
         books = len(wanted) if _BOOKS.search(data) else 0
         if not self._refuses(self._exchange.guard.on_subscriptions(self, streams=len(wanted), books=books)):

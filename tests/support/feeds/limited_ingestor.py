@@ -58,26 +58,28 @@ class Subscriber(Process):
     Attributes:
         up: kind and ticker of the confirmed subscriptions.
         interruptions: how often one of them was lost.
+        interrupted: the tickers that have lost one.
     """
 
     def __init__(self, server, kinds=KINDS, *, folder=None, name="first", seed=1):
         super().__init__(server, seed)
         self.up = {kind: set() for kind in kinds}
         self.interruptions = 0
+        self.interrupted = set()
         self._folder = folder
         self._connections = {kind: self.open(kind).connections for kind in kinds}
         self._sharing = asyncio.create_task(
             sync_budgets_with_neighbors(folder, name, {server.name: self.exchange}, clock=CLOCK)
         )
-        asyncio.get_running_loop().call_soon(self._subscribe)
+        asyncio.get_running_loop().call_soon(self.add, server.listings)
 
     async def seconds_until_up(self, kinds=None, *, most=900):
         count = len(self.server.listings)
         return await seconds_until(lambda: all(len(self.up[kind]) == count for kind in kinds or self.up), most=most)
 
-    def resubscribe(self):
+    def resubscribe(self, only=None):
         for kind, connections in self._connections.items():
-            for ticker in sorted(self.up[kind]):
+            for ticker in sorted(self.up[kind]) if only is None else [str(only.ticker)]:
                 connections.resubscribe(ticker)
 
     def fault(self, kind, listing):
@@ -97,9 +99,9 @@ class Subscriber(Process):
         for path, note in notes.items():
             path.write_bytes(note)
 
-    def _subscribe(self):
+    def add(self, listings):
         for kind, connections in self._connections.items():
-            for listing in self.server.listings:
+            for listing in listings:
                 connections.add(listing, lambda event, up=self.up[kind]: self._on_event(up, event))
 
     def _on_event(self, up, event):
@@ -107,6 +109,7 @@ class Subscriber(Process):
             up.add(event.ticker)
         elif isinstance(event, Disconnected | Stalled | Refused):
             self.interruptions += event.ticker in up
+            self.interrupted |= up & {event.ticker}
             up.discard(event.ticker)
 
 

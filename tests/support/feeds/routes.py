@@ -70,7 +70,7 @@ class _Selector(selectors.DefaultSelector):
         return events
 
 
-class _Loop(asyncio.SelectorEventLoop):
+class SteppingLoop(asyncio.SelectorEventLoop):
     def __init__(self):
         self.selector = _Selector()
         super().__init__(self.selector)
@@ -97,7 +97,7 @@ class Routes:
     def bring(self, api, ticker, *, live, past, within, **settings):
         """Record the kinds ``live`` during RECORDED, and later fetch the kinds ``past`` for a range."""
         market = _Market(self._folder_of(api, ticker, past[0]), api, ticker, settings)
-        with asyncio.Runner(loop_factory=_Loop) as runner:
+        with asyncio.Runner(loop_factory=SteppingLoop) as runner:
             runner.run(market.run(self.lakes, live, past, within))
         for route in ("api", "archive"):
             self.lakes[route].past.turn()
@@ -144,7 +144,7 @@ def first_minutes(
     lake = ArchiveLake(folder)
     jobs = [DrivenJob(lambda name=name: STREAMING_JOBS[name](lake.context())) for name in (*SINKS, "history")]
     span = Range(RECORDED.start_ns, RECORDED.start_ns + seconds * S)
-    with asyncio.Runner(loop_factory=_Loop) as runner:
+    with asyncio.Runner(loop_factory=SteppingLoop) as runner:
         row = runner.run(_Market(folder / "market", api, ticker, settings).first_minutes(lake.log, span))
     for job in jobs:
         job.turn()
@@ -199,7 +199,9 @@ class _Market:
 
     def _start_clock(self):
         selector = asyncio.get_running_loop().selector
-        self._clock = Clock(lambda: self._start_ns + selector.elapsed_ns, lambda: 10**13 + selector.elapsed_ns, _elapse)
+        self._clock = Clock(
+            lambda: self._start_ns + selector.elapsed_ns, lambda: 10**13 + selector.elapsed_ns, elapse_ns
+        )
         return self._clock.wall_ns
 
     def capture(self, raw):
@@ -245,7 +247,7 @@ class _Market:
         requests = [DataRequest(job_id=one, ticker=self._ticker, attempt=1, realtime={"kind": one}) for one in kinds]
         jobs = [asyncio.create_task(service.run(request, lambda *_: None)) for request in requests]
         try:
-            await _elapse(end_ns - self._clock.wall_ns())
+            await elapse_ns(end_ns - self._clock.wall_ns())
         finally:
             for job in jobs:
                 job.cancel()
@@ -286,7 +288,7 @@ class _Market:
         return kept
 
 
-async def _elapse(duration_ns):
+async def elapse_ns(duration_ns):
     passed = asyncio.Event()
     asyncio.get_running_loop().call_later(max(0, duration_ns) / 1e9, passed.set)
     await passed.wait()

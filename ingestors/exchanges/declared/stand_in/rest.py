@@ -21,14 +21,15 @@ from ingestors.simulation.answers import Handler, RestRequest, RestResponse, jso
 from ingestors.simulation.plain_rest import PlainRest
 from ingestors.simulation.records import BookStep, MarketSource, SimulatedListing
 from ingestors.simulation.trade_texts import sequence_of
-from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.periods import DAY_NS, MILLISECOND_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.model.times import parse_iso_ns
 
 __all__ = ["DeclaredRest"]
 
 _RECENT_TRADES = 100
-_TIME_PARAMETER = re.compile(r"&(\w+)=\$(?:since|until)_\w+")
+_TIME_PARAMETER = re.compile(r"&(\w+)=\$(?:since|until|days)_\w+")
 
 
 class _Route(NamedTuple):
@@ -98,7 +99,7 @@ class DeclaredRest(PlainRest):
     def _answer(self, routes: Sequence[_Route], request: RestRequest) -> RestResponse:
         url = f"{request.path}?{urlencode(request.parameters)}"
         for route in routes:
-            if not request.parameters.keys() >= set(_TIME_PARAMETER.findall(route.call.url)):
+            if not _has_time_parameters(route.call, request):
                 continue
             variables = self.definition.declarations[route.segment].variables
             asked = symbol_in_url(route.url, variables, url)
@@ -134,10 +135,15 @@ class DeclaredRest(PlainRest):
         """Return the newest trades up to the requested time, which is included."""
         query = parse_qsl(f"{urlsplit(call.url).query}&{cast('PastTradesCall', call).cursor}")
         asked = {name: request.parameters[key] for key, name in query if key in request.parameters}
-        end = market.position_at(_until_ns(asked)) - int(asked.get("$offset", 0))
+        if cast("PastTradesCall", call).is_daily:
+            within = _asked_part_of_day(asked, request.visible.until_ns)
+        else:
+            within = Range(0, _until_ns(asked))
+        end = market.position_at(within.end_ns) - int(asked.get("$offset", 0))
         if "$before_id" in asked:
             end = self._position_of(market, asked["$before_id"], end)
-        trades = self._trades(market, request, call.rows_max, max(0, end))
+        count = min(call.rows_max, end - market.position_at(within.start_ns)) if within.start_ns else call.rows_max
+        trades = self._trades(market, request, count, max(0, end)) if count > 0 else []
         return [trade_values(one, self.trade_id(market.listing, one.number)) for one in reversed(trades)]
 
     def _position_of(self, market: MarketSource, trade_id: str, end: int) -> int:
@@ -148,6 +154,21 @@ class DeclaredRest(PlainRest):
             return int(self.trade_id(market.listing, trade.trade_id))
 
         return bisect_left(range(end), int(trade_id), key=id_at)
+
+
+def _has_time_parameters(call: RestCall, request: RestRequest) -> bool:
+    """Return whether a request is for a call's time. A daily call may lack either of its parameters."""
+    names = set(_TIME_PARAMETER.findall(call.url))
+    if isinstance(call, PastTradesCall) and call.is_daily:
+        return not request.parameters.keys().isdisjoint({*names, call.cursor.partition("=")[0]})
+    return request.parameters.keys() >= names
+
+
+def _asked_part_of_day(asked: Mapping[str, str], now_ns: int) -> Range:
+    start_ns = (now_ns // DAY_NS - int(asked.get("$days_ago", 0))) * DAY_NS
+    hours, minutes, seconds = map(int, asked.get("$until_hms", "24:00:00").split(":"))
+    until_ns = (3_600 * hours + 60 * minutes + seconds) * SECOND_NS
+    return Range(start_ns, min(start_ns + until_ns, now_ns))
 
 
 def _until_ns(asked: Mapping[str, str]) -> int:

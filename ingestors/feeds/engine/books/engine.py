@@ -80,6 +80,9 @@ class BookEngine:
         self._steps = ForwardClockStepDetector()
         journal.may_cross = False
         self._first_sequence: int | None = None
+        self._connected_ns = 0
+        self._takes_any_delta = False
+        """The snapshot of a still book is current, but may have the time of a change before the subscription."""
         self.refresh_prices = 0, INT64_MAX
 
     @property
@@ -153,6 +156,7 @@ class BookEngine:
 
     def on_connected(self, now_ns: int) -> None:
         """Schedule the first snapshot, now that the ticker is subscribed."""
+        self._connected_ns = now_ns
         self._schedule.on_connected(now_ns)
 
     def on_disconnected(self, reason: str, now_ns: int) -> None:
@@ -248,13 +252,20 @@ class BookEngine:
             # predate the subscription, discard it instead, so that another is fetched.
             if not is_valid and now_ns - fetched.received_ns >= _FIRST_DELTA_WAIT_NS:
                 self._fetched = None
-                if not self._schedule.is_fetch_interrupted:
+                if not self._schedule.is_fetch_interrupted and not self._may_lack_changes(fetched):
                     # Attribute the snapshot to the current connection. Otherwise a gap before the first delta would be
                     # mistaken for a replacement connection that is ahead.
                     fetched.connection = 0 if self._freshness is None else self._freshness.connection
                     self._apply_snapshot(fetched)
+                    self._takes_any_delta = self._is_unchecked and not self._is_recorded
             return None
         return self._schedule.take_action(now_ns, is_valid=is_valid)
+
+    def _may_lack_changes(self, snapshot: BookChange) -> bool:
+        """Return whether a snapshot may be from before the subscription, although no later delta would show that."""
+        if not self._is_unchecked or self._is_recorded:
+            return False
+        return 0 <= snapshot.received_ns - self._connected_ns < _SNAPSHOT_AGE_MAX_NS
 
     def _on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
         if was_valid:
@@ -276,6 +287,7 @@ class BookEngine:
             and not self._accept_overlapping_delta(change)
         ):
             return
+        self._takes_any_delta = False
         journal.advance(change.time_ns, change.received_ns)
         if fault := _apply_change(levels, change):
             self.fail(fault, change.received_ns)
@@ -318,7 +330,7 @@ class BookEngine:
         current = journal.sequence or 0
         previous = change.previous or 0
         sequence = change.sequence or 0
-        if previous < current < sequence:
+        if previous < current < sequence or (current < sequence and self._takes_any_delta):
             return True
         if sequence <= current:
             is_new = change.time_ns > journal.time_ns + SECOND_NS or sequence < (self._first_sequence or 0)
@@ -394,6 +406,7 @@ class BookEngine:
         if self._has_missed_updates(snapshot, levels):
             journal.invalidate(MUTE, snapshot.received_ns)
         self._may_be_mute = False
+        self._takes_any_delta = False
         was_valid = journal.levels is not None
         self._connection = snapshot.connection or self._connection
         self._first_sequence = None

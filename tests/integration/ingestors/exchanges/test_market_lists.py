@@ -41,6 +41,21 @@ async def test_names_outside_ascii_are_offered_and_the_rest_is_counted():
     )
 
 
+@pytest.mark.parametrize(("active", "logged"), [("AB", 0), ("ABCD", 0), ("A", 3)])
+@in_loop
+async def test_a_poll_logs_the_list_only_if_a_market_has_begun_to_trade(active, logged):
+    entries = [binance_entry("A"), binance_entry("B"), binance_entry("C", "HALT")]
+    names = [
+        {"ticker": f"{base}/USDT.BINANCE", "native_symbol": f"{base}USDT", "is_active": base in active}
+        for base in "ABCD"
+    ]
+    request = work_pb2.DataRequest(type=work_pb2.DataRequest.SYMBOLS, ticker="BINANCE", only_if_new=True, names=names)
+    async with stand_in(lambda _: {"symbols": entries}) as server:
+        used = bench("BINANCE", base_urls={"binance": server.url})
+        result = await used.run(request)
+    assert (result.success, result.rows, len(markets(used.log))) == (True, logged, logged)
+
+
 @pytest.mark.parametrize("base", ["é", "E\u0301", "A\u00a0B", "A\u202eB", "\ud800", "币" * 42, "A..B", ".A", "A’"])
 def test_a_ticker_has_one_printable_spelling_within_its_bound(base):
     with pytest.raises(PeerError, match="expected a ticker"):

@@ -1,5 +1,7 @@
 """Trades without consecutive ids from the pages of an API, through the log into the tables."""
 
+import time
+
 import pyarrow as pa
 import pytest
 
@@ -12,7 +14,7 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.v1.market_pb2 import Tick
 from relay.tables.store.bulk import BulkWriter
 from spark_jobs.run import STREAMING_JOBS
-from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
+from tests.support.exchanges.archives import DAY, MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
 
 SPAN = Range(MIDNIGHT, MIDNIGHT + 1_200 * S)
@@ -20,8 +22,8 @@ BITGET = "BTC/USDT.BITGET"
 
 
 def paged_markets():
-    """Return a market of each segment that declares a call for past trades."""
-    found = {}
+    """Return a market of each segment that pages trades without consecutive ids."""
+    found = {("BINANCEUS", ""): "BTC/USDT.BINANCEUS"}
     for exchange, stand_in in stand_ins().values():
         for ticker in (f"{symbol}.{exchange}" for symbol in stand_in.symbols):
             declared = definition_of(exchange).of_segment(segment_of(ticker)).declaration
@@ -63,13 +65,19 @@ def store_runs(lake, ticker, runs):
 
 @pytest.mark.parametrize("ticker", paged_markets())
 def test_past_trades_equal_the_exchanges_and_prove_their_time(lake, ticker):
-    result = lake.fetch_missing(ticker, "tick", SPAN)
+    span = SPAN
+    if ticker.endswith(".UPBIT"):
+        # Upbit has no clock to ask, and serves each of the last seven days by itself.
+        lake.now_ns = time.time_ns()
+        midnight_ns = (lake.now_ns // DAY - 2) * DAY
+        span = Range(midnight_ns - 600 * S, midnight_ns + 600 * S)
+    result = lake.fetch_missing(ticker, "tick", span)
     assert (result.success, result.code, result.message) == (True, "", "")
-    assert lake.stored_trades(ticker) == true_trades(lake, ticker) != []
-    assert (lake.proved_of(ticker, "tick"), lake.span_sources(ticker, "tick")) == ([SPAN], {"api"})
+    assert lake.stored_trades(ticker) == true_trades(lake, ticker, span) != []
+    assert (lake.proved_of(ticker, "tick"), lake.span_sources(ticker, "tick")) == ([span], {"api"})
 
 
-@pytest.mark.parametrize("ticker", [BITGET, "BTC/USDT:USDT.GATE", "BTC/USD:USD.KRAKENFUTURES"])
+@pytest.mark.parametrize("ticker", [BITGET, "BTC/USDT:USDT.GATE", "BTC/USD:USD.KRAKENFUTURES", "BTC/USDT.BINANCEUS"])
 def test_the_holes_of_a_recording_close_and_no_trade_is_doubled(lake, tmp_path, ticker):
     true = as_recorded(tmp_path, ticker)
     store_runs(lake, ticker, [true[3:10], true[11:15], true[20:21], true[-5:]])

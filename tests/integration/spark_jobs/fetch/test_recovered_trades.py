@@ -6,6 +6,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
@@ -29,6 +30,7 @@ from spark_jobs.sink.tick_writers import TICK_WRITERS
 from spark_jobs.ticks.checks import messages_of
 from tests.support.exchanges.archives import ArchiveLake, S
 from tests.support.feeds.in_memory import NullForwarder, NullSink
+from tests.support.seeds import seeds
 from tests.support.stored.stream_jobs import DrivenJob
 
 TICKER = "ABC/USDT.BITGET"
@@ -41,17 +43,19 @@ class World(NullSink, NullForwarder):
 
     Attributes:
         snapshot, page: how many trades a subscription begins with, and how many REST returns.
+        step_ns: the unit of the times in REST's answers.
         lag_ns: how far REST is behind.
         delivered: the ids of the trades that the ingestor has received.
     """
 
-    def __init__(self, lake, *, snapshot=0, page=100, pages_back=False):
+    def __init__(self, lake, *, snapshot=0, page=100, pages_back=False, step_ns=MS):
         super().__init__()
         self.lake = lake
         self.sink = DrivenJob(lambda: STREAMING_JOBS["ticks"](lake.context()))
         self.snapshot = snapshot
         self.page = page
         self.pages_back = pages_back
+        self.step_ns = step_ns
         self.lag_ns = 0
         self.is_rest_down = False
         self.now_ns = lake.start_ns + 7 * MS
@@ -161,11 +165,14 @@ class World(NullSink, NullForwarder):
         self.requests += 1
         if self.is_rest_down:
             raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"))
-        return self._deliver([one for one in self.trades if one.time_ns <= self.now_ns - self.lag_ns][-self.page :])
+        return self._page([one for one in self.trades if one.time_ns <= self.now_ns - self.lag_ns])
 
     async def _older(self, _listing, known):
-        end = self.trades.index(known[0])
-        return self._deliver(self.trades[max(0, end - self.page) : end])
+        return self._page([one for one in self.trades if int(one.native_id) < int(known[0].native_id)])
+
+    def _page(self, trades):
+        step_ns = self.step_ns
+        return [replace(one, time_ns=one.time_ns // step_ns * step_ns) for one in self._deliver(trades[-self.page :])]
 
 
 @pytest.fixture
@@ -203,11 +210,11 @@ def test_the_trades_of_a_crash_come_from_the_next_snapshot_or_page(lake, snapsho
     assert world.requests == (snapshot < 50)
 
 
-@pytest.mark.parametrize("snapshot", [0, 50])
-@pytest.mark.parametrize("missed", [0, 1, 3])
+@pytest.mark.parametrize(("snapshot", "step_ns"), [(0, MS), (0, S), (50, MS)])
+@pytest.mark.parametrize("missed", [0, 3])
 @pytest.mark.parametrize("is_killed", [True, False], ids=["kill", "cut"])
-def test_a_quiet_market_is_complete_again_without_its_next_trade(lake, is_killed, missed, snapshot):
-    world = recording(lake, snapshot=snapshot)
+def test_a_quiet_market_is_complete_again_without_its_next_trade(lake, is_killed, missed, snapshot, step_ns):
+    world = recording(lake, snapshot=snapshot, step_ns=step_ns)
     world.kill() if is_killed else world.cut()
     for _ in range(missed):
         world.run(2)
@@ -261,6 +268,26 @@ def test_a_page_that_is_too_short_and_behind_is_kept_and_the_rest_is_missing(lak
     assert world.lost_in_complete_time() == []
 
 
+@pytest.mark.parametrize("is_rest_down", [False, True])
+def test_a_second_snapshot_during_a_repair_hides_no_trade_before_it(lake, is_rest_down):
+    world = recording(lake, snapshot=1)
+    world.cut()
+    world.run(2, per_step=1)
+    world.is_rest_down = True
+    world.connect()
+    world.run(0.5, per_step=1)
+    # An exchange that replaces all subscriptions pauses the stream without a word.
+    world.is_connected = False
+    world.run(1, per_step=1)
+    world.connect()
+    world.is_rest_down = is_rest_down
+    world.run(7, per_step=1)
+    world.store()
+    assert world.stored_ids() == sorted(world.delivered)
+    assert world.lost_in_complete_time() == []
+    assert is_rest_down or world.missing() == []
+
+
 def test_an_outage_is_filled_when_rest_returns_after_the_stream(lake):
     world = recording(lake)
     world.cut()
@@ -299,10 +326,11 @@ def test_a_page_does_not_bring_deleted_trades_back(lake):
     assert lake.proved_of(TICKER, "tick", deleted) == []
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(*range(6), new=100))
 def test_whatever_happens_each_delivered_trade_is_stored_once_and_no_loss_is_hidden(lake, seed):
     chance = random.Random(seed)
-    world = recording(lake, snapshot=chance.choice([0, 1, 20]), page=40, pages_back=chance.random() < 0.3)
+    habits = {"snapshot": chance.choice([0, 1, 20]), "pages_back": chance.random() < 0.3, "step_ns": [MS, S][seed % 2]}
+    world = recording(lake, page=40, **habits)
     for _ in range(12):
         is_killed = chance.random() < 0.5
         world.kill() if is_killed else world.cut()

@@ -289,6 +289,22 @@ def test_a_snapshot_that_was_requested_before_a_reconnect_counts_only_if_the_str
     assert kept.journal.sequence == 51
 
 
+def test_a_still_book_whose_snapshot_has_the_time_of_its_last_change_takes_its_first_delta():
+    journal = BookJournal("T", store=lambda _: None)
+    engine = BookEngine(journal, (0, 0), is_fetched=True, is_unchecked=True)
+    engine.on_connected(START_NS)
+    # The first answer may be from before the subscription, and no delta would show that.
+    for seconds in (0, 2):
+        assert journal.levels is None
+        assert engine.on_timer(START_NS + seconds * S) is BookAction.FETCH
+        engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, START_NS + seconds * S, True, 10))
+        engine.on_timer(START_NS + (seconds + 1) * S)
+    engine.on_change(delta(51, 50, seconds=30))
+    assert journal.sequence == 51
+    engine.on_change(delta(60, 59, seconds=31))
+    assert journal.levels is None
+
+
 def test_a_hole_before_the_first_delta_ends_a_quiet_book_at_once():
     kept = started(is_fetched=True)
     kept.engine.on_connection_assigned(ConnectionFreshness(0, connection=2))

@@ -186,6 +186,21 @@ def test_a_search_waits_for_the_rest_of_the_first_list(world: World, exchange, l
     assert not desk.ask(query, (b"c",)).counts_all
 
 
+def test_a_poll_for_new_markets_delays_no_fetch_of_the_whole_list(world: World) -> None:
+    ids = map(str, itertools.count())
+    desk = SymbolService(world.table, world.exchanges, ids.__next__, ExchangeSchedule(0, now_ns=world.now_ns))
+    world.run(desk.poll("BINANCE", world.now_ns))
+    assert (list(desk.polls), desk.refresh("BINANCE", world.now_ns)) == (["0"], [])
+    question = desk.ask(request_pb2.SymbolQuery(ticker=BTC, refresh=True), (b"c",))
+    found = SymbolsFound(question, (market_pb2.Market(market_id=BTC),), 1, {"BINANCE": 1})
+    assert desk.answer(found, now_ns=world.now_ns)[-1].message.status == request_pb2.SymbolReply.PENDING
+    world.offer()
+    world.complete(world.dispatch(), code="UNKNOWN_SYMBOL")
+    desk.ended(world.ended[-1], now_ns=world.now_ns)
+    assert desk.failures(["BINANCE"], now_ns=world.now_ns) == {}
+    assert (started(desk.tick([], now_ns=world.now_ns)), desk.polls) == ([(JobKind.SYMBOLS, "BINANCE")], {})
+
+
 def test_a_search_names_the_exchanges_whose_first_list_it_lacks(world: World) -> None:
     desk = SymbolService(world.table, {"BINANCE", "OKX"}, lambda: "s", ExchangeSchedule(DAY, now_ns=world.now_ns))
     desk.refresh("OKX", world.now_ns)

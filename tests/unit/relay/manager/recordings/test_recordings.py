@@ -43,6 +43,7 @@ class Desk(LiveWorld):
             configured,
         )
         self.access, self.refreshed, self.events = AccessTable(users=users or {}), [], []
+        self.polled = []
         self.stored_ns = 0
         self.unserved = {}
         self.delisted = {}
@@ -63,6 +64,7 @@ class Desk(LiveWorld):
             feeds=self.realtime,
             lag_max_ns=60 * SECOND,
             fetch_symbols=lambda exchange, _: self.refreshed.append(exchange) or [],
+            poll_symbols=lambda exchange, _: self.polled.append(exchange) or [],
             now_ns=self.now_ns,
         )
 
@@ -143,6 +145,15 @@ def test_a_pattern_follows_listings_and_survives_a_restart():
     assert desk.list.feeds == {BTC, "NEW/USDT.BINANCE"}
     assert len(desk.ask("REMOVE", "*/USDT.BINANCE").states) == 1
     assert (desk.list.feeds, desk.store.load().recordings) == (set(), ())
+
+
+@pytest.mark.parametrize(("name", "polls"), [("*/USDT.BINANCE", 3), (BTC, 0)])
+def test_the_exchange_of_a_pattern_is_asked_for_new_markets_each_minute(name, polls):
+    desk = Desk()
+    desk.ask("ADD", name)
+    for _ in range(18):
+        desk.turn(10)
+    assert (desk.polled, desk.refreshed) == (["BINANCE"] * polls, [])
 
 
 def test_a_pattern_keeps_its_feeds_after_a_restart_while_the_markets_cannot_be_read():
