@@ -6,10 +6,11 @@ import re
 from typing import Literal, NamedTuple
 
 from relay.errors import PeerError, SettingsError
+from relay.model.exchanges import facts_of
 from relay.model.tickers import ASSET_ALIASES, Ticker, parse_ticker, upper_case
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["DOLLARS", "AssetName", "MarketType", "asset_of", "checked_asset", "market_type_of"]
+__all__ = ["DOLLARS", "AssetName", "MarketType", "asset_of", "asset_of_market", "checked_asset", "market_type_of"]
 
 DOLLARS = ("USDT", "USD", "USDC", "FDUSD")
 """Currencies that are near enough to each other to tell two coins apart. No returned price assumes their parity."""
@@ -40,6 +41,14 @@ def asset_of(base: str, native_symbol: str = "") -> AssetName:
         if found := form.fullmatch(base):
             return AssetName(found["asset"], int(found["count"].replace("M", "000000")))
     return AssetName(ASSET_ALIASES.get(base, base))
+
+
+def asset_of_market(ticker: str, native_symbol: str = "") -> AssetName:
+    """Return what a market trades. An exchange may have a name of its own for a coin."""
+    name = parse_ticker(ticker)
+    if name.settle is not None and (asset := facts_of(ticker).assets.get(name.base)):
+        return AssetName(asset)
+    return asset_of(name.base, native_symbol)
 
 
 def checked_asset(text: object, name: str = "asset") -> str:

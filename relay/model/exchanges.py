@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import date
+from types import MappingProxyType
 from typing import Literal, NamedTuple
 
 from relay.model.books.evidence import BookEvidence
@@ -94,6 +95,7 @@ class ExchangeFacts(NamedTuple):
         nautilus_contracts: the pattern of the NautilusTrader symbols that name a contract.
         symbols: returns the possible native symbols of a market, given its expiry.
         bars_settling_seconds: how long its candles may still change, if that is known (decision 0026).
+        assets: the asset that a contract trades, by the base of its ticker if the two differ.
         feeds_max: the subscriptions that one address gets, if they are limited.
     """
 
@@ -123,6 +125,7 @@ class ExchangeFacts(NamedTuple):
     symbols: Callable[[Ticker, date | None], tuple[str, ...]] | None = None
     bars_settling_seconds: int | None = None
     feeds_max: int | None = None
+    assets: Mapping[str, str] = MappingProxyType({})
 
 
 EXCHANGES = {
@@ -246,6 +249,15 @@ EXCHANGES = {
         has_contract_sizes=True,
         states_funding_interval=False,
         tardis=TardisNames("mexc", "mexc-futures"),
+        # The first three are MEXC's own names, and the others come from ccxt's names for its spot markets.
+        assets={
+            "TRUMPOFFICIAL": "TRUMP",
+            "FILECOIN": "FIL",
+            "PUMPFUN": "PUMP",
+            "GASDAO": "GAS",
+            "GMTTOKEN": "GMT",
+            "FLUX1": "FLUX",
+        },
     ),
     "UPBIT": ExchangeFacts(BookEvidence.WHOLE, has_quotes_from_books=True, local_numbers=_ALL, symbols=upbit_symbols),
     "BITSTAMP": ExchangeFacts(BookEvidence.NONE, has_quotes_from_books=True, local_numbers=_ALL),

@@ -312,7 +312,7 @@ def _is_of_unseen_listing(world, market, trade):
 
 
 def _awaits_listing(world, ticker):
-    """The stored list of markets is fetched every hour, and until then a market that is back counts as delisted."""
+    """Until the next list of markets is stored, a market that is back counts as delisted."""
     stored = world.tables.listed.get(ticker)
     is_delisted = stored is not None and stored.status == stored.DELISTED
     return is_delisted and world.scheduler.now < world.tables.changed_ns[ticker] + 2 * HOUR

@@ -9,10 +9,9 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import PeerError
-from relay.model.assets import asset_of
+from relay.model.assets import asset_of_market
 from relay.model.kinds.registry import DERIVATIVE
 from relay.model.ranges import Range
-from relay.model.tickers import parse_ticker
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.market_pb2 import Market
@@ -38,7 +37,7 @@ def plan_all_assets(reads: AssetReads, template: AssetQuery, span: Range, *, kin
     tickers: defaultdict[str, list[str]] = defaultdict(list)
     for ticker in filter(template.is_allowed, stored):
         native_symbol = states[ticker][-1].native_symbol if states[ticker] else ""
-        tickers[asset_of(parse_ticker(ticker).base, native_symbol).asset].append(ticker)
+        tickers[asset_of_market(ticker, native_symbol).asset].append(ticker)
     plans = (
         match_stored(reads, replace(template, asset=asset), {ticker: stored[ticker] for ticker in own}, states, span)
         for asset, own in sorted(tickers.items())

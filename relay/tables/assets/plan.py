@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from relay.errors import PeerError
-from relay.model.assets import DOLLARS, asset_of
+from relay.model.assets import DOLLARS, asset_of_market
 from relay.model.exchanges import EXCHANGES
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import DERIVATIVE
@@ -183,7 +183,7 @@ def match_stored(
     left_out = {}
     for ticker, series in stored.items():
         listed = states[ticker][-1] if states[ticker] else Market()
-        name = asset_of(parse_ticker(ticker).base, listed.native_symbol)
+        name = asset_of_market(ticker, listed.native_symbol)
         if name.asset != query.asset and ticker not in query.include:
             continue
         if query.is_excluded(ticker):
@@ -256,8 +256,7 @@ def _inventory(tables: TableReader, query: AssetQuery) -> list[StoredSeries]:
 
 
 def _may_trade(ticker: str, asset: str) -> bool:
-    base = parse_ticker(ticker).base
-    return asset_of(base).asset == asset or base == f"K{asset}"
+    return asset_of_market(ticker).asset == asset or parse_ticker(ticker).base == f"K{asset}"
 
 
 def _find_converters(

@@ -10,7 +10,7 @@ from functools import partial
 from typing import NamedTuple
 
 from relay.errors import PeerError, RetryableError
-from relay.model.assets import DOLLARS, asset_of, checked_asset, market_type_of
+from relay.model.assets import DOLLARS, asset_of_market, checked_asset, market_type_of
 from relay.model.exchanges import facts_of
 from relay.model.kinds.feeds import market_fault
 from relay.model.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION, QUOTE, TICK
@@ -149,7 +149,7 @@ def _served_markets(
 
 
 def _asset(market: Symbol) -> str:
-    return asset_of(parse_ticker(market.ticker).base, market.native_symbol).asset
+    return asset_of_market(market.ticker, market.native_symbol).asset
 
 
 def _kinds_by_asset(markets: Iterable[Symbol], kinds: Sequence[str]) -> dict[str, dict[str, list[str]]]:

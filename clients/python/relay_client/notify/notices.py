@@ -147,12 +147,14 @@ def _recording_notice(fields: Mapping[str, object]) -> Notice | None:
 
 def _loss_text(fields: Mapping[str, object], place: str) -> str:
     times = re.sub(r"\.\d+Z", "Z", f"{fields['start']} and {fields['end']}")
-    text = f"Between {times}, {place} lacks {fields['seconds']} s that no source has."
+    text = f"Between {times}, {place} lacks {fields['seconds']} s that could not be fetched."
     feeds = fields.get("all_feeds", fields["feeds"])
     if feeds != 1:
         text += f" In all, {feeds} feeds lack {fields.get('all_seconds', fields['total_seconds'])} s."
     if "cause" in fields:
         text += f" Cause: {fields['cause'] or 'unknown; see the log of the ingestor'}."
+    if reason := fields.get("not_fetched"):
+        text += f" Not fetched because: {reason}."
     return text
 
 

@@ -33,7 +33,7 @@ class RecordingHole:
     """A missing range of a recording: time that it should have stored, and that the tables do not prove.
 
     Attributes:
-        state: "fetching", "waiting" for a source, or "lost" because no source has it.
+        state: "fetching", "waiting" for a source, or "lost" because it could not be fetched.
         expected: when a waiting range will be fetched again.
         reason: why it waits or is lost.
     """

@@ -293,7 +293,7 @@ class SeriesHoles:
         age_ns = now_ns - span.end_ns
         wait_ns = backoff_ns(MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)
         if code in _NO_DATA_CODES or is_no_history_error(outcome.text):
-            reason = outcome.text[:_REASON_MAX] or "no source has it"
+            reason = outcome.text[:_REASON_MAX] or "the exchange has sent no rows for it"
         else:
             reason = f"{code}: {outcome.text}"[:_REASON_MAX]
         waiting = UnfilledRange(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)

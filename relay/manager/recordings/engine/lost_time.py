@@ -1,4 +1,4 @@
-"""Tells a recording's owner, once, about time that its feeds have missed and that no source has. No I/O.
+"""Tells a recording's owner, once, about time that its feeds have missed and that could not be fetched. No I/O.
 
 The holes come from the tables, so a loss is reported even if its cause is unknown or no process was running.
 """
@@ -113,7 +113,8 @@ class LostTimeNotifier:
         for loss in pacer.take_due(joined(unreported.values()), now_ns, compared_ns):
             parts = [(entry, self._reported[entry.key].mark_reported(unreported[entry.key], loss)) for entry in entries]
             parts.sort(key=lambda part: -total_ns(part[1]))
-            events += incident_events([_loss_notice(entry, spans, loss) for entry, spans in parts if spans], now_ns)
+            notices = [_loss_notice(entry, spans, loss, holes[entry.key]) for entry, spans in parts if spans]
+            events += incident_events(notices, now_ns)
         for entry in entries:
             waiting = _intersect_by_series(unreported[entry.key], pacer.waiting)
             reported_ns = min(
@@ -132,7 +133,7 @@ def _reported_until_ns(account: _ReportedLosses, holes: _Holes, unreported: Span
     return min([newest_ns, *(end_ns - 1 for end_ns in ends_ns)])
 
 
-def _loss_notice(entry: RecordingEntry, spans: Spans, loss: LossNotice) -> RecordingNotice:
+def _loss_notice(entry: RecordingEntry, spans: Spans, loss: LossNotice, holes: _Holes) -> RecordingNotice:
     worst = max(spans, key=lambda series: length_ns(spans[series]))
     start_ns = min(own[0].start_ns for own in spans.values())
     end_ns = max(own[-1].end_ns for own in spans.values())
@@ -149,6 +150,9 @@ def _loss_notice(entry: RecordingEntry, spans: Spans, loss: LossNotice) -> Recor
         "seconds": round(length_ns(spans[worst]) / SECOND_NS, 1),
         "cause": loss.cause or None,
     }
+    unfetched = (hole for hole in holes.get(worst, ()) if intersect(hole.span, spans[worst]))
+    if reason := next((hole.reason for hole in unfetched), ""):
+        payload["not_fetched"] = reason
     if spans != loss.spans:
         payload["all_feeds"] = len(loss.spans)
         payload["all_seconds"] = round(total_ns(loss.spans) / SECOND_NS, 1)

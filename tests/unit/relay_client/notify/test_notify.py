@@ -53,7 +53,7 @@ def test_the_platforms_events_are_sentences():
         event(EventType.EVENT_ERROR, loss | {"feeds": 3, "seconds": 42.0, "total_seconds": 90.5})
     ) == Notice(
         "Recording *.OKX has missing data",
-        "Between 12:00Z and 12:09Z, A/B.OKX book lacks 42.0 s that no source has. "
+        "Between 12:00Z and 12:09Z, A/B.OKX book lacks 42.0 s that could not be fetched. "
         "In all, 3 feeds lack 90.5 s. See `relay record list`.",
         True,
     )

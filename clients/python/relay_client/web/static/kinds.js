@@ -25,7 +25,7 @@ export const STATES = {
   missing: "missing",
   fetching: "missing, being fetched",
   waiting: "missing, waiting for a source",
-  lost: "missing, no source has it",
+  lost: "missing, could not be fetched",
 };
 
 /** A series is chosen by its kind, or by the period of its bars, such as "1h". @param {{kind: string, period_seconds: number}} series */

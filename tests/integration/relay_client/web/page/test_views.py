@@ -28,11 +28,11 @@ def test_the_calendar_is_one_tab_stop_and_names_holes_and_sources(page):
         page.keyboard.press("End")
         page.keyboard.press("ArrowLeft")
     expect(page.get_by_role("button", name="2023-11-29")).to_be_focused()
-    expect(page.get_by_role("button", name="11-16: 0% complete; some is missing, no source has it")).to_be_visible()
+    expect(page.get_by_role("button", name="11-16: 0% complete; some is missing, could not be fetched")).to_be_visible()
     page.keyboard.press("Tab")
     expect(page.locator("#range-csv")).to_be_focused()
     page.get_by_role("button", name="2023-11-15 to 2023-11-17").click()
-    states = ["storedunknown", "missing, no source has it<b>no source</b>", "missing–", "storedunknown"]
+    states = ["storedunknown", "missing, could not be fetched<b>no source</b>", "missing–", "storedunknown"]
     expect(page.locator("#span-list tr")).to_contain_text(states)
     with page.expect_download() as download:
         page.locator("#range-csv").click()

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from relay.model.assets import asset_of
+from relay.model.assets import asset_of, asset_of_market
 from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.assets.identity import match_markets
@@ -114,3 +114,17 @@ def test_markets_that_open_far_off_together_do_not_erase_the_past_of_an_older_on
 
 def test_the_first_market_of_a_new_coin_counts_late_if_it_has_opened_far_off():
     assert matched({"A": lambda at: 2 if at < DAY_NS + 100 * SECOND_NS else 1, "B": 1, "C": 1})["A"] > DAY_NS
+
+
+@pytest.mark.parametrize(
+    ("ticker", "asset"),
+    [
+        ("PUMPFUN/USDT:USDT.MEXC", "PUMP"),
+        ("FILECOIN/USDT:USDT.MEXC", "FIL"),
+        ("GASDAO/USDT:USDT.MEXC", "GAS"),
+        ("GASDAO/USDT.MEXC", "GASDAO"),
+        ("GASDAO/USDT:USDT.GATE", "GASDAO"),
+    ],
+)
+def test_a_contract_counts_for_its_coin_under_the_exchanges_own_name(ticker, asset):
+    assert asset_of_market(ticker).asset == asset
