@@ -159,16 +159,6 @@ class OfflineBook:
         """Whether the book has been built from a snapshot and has not been invalidated since."""
         return self.journal.levels is not None
 
-    @property
-    def state(self) -> StoredBook | None:
-        """The book after its last update; None unless it is valid and all its rows are stored."""
-        journal = self.journal
-        if journal.levels is None or not journal.is_settled:
-            return None
-        return StoredBook(
-            journal.time_ns, journal.received_ns, journal.sequence, journal.levels, journal.bounds, journal.depth
-        )
-
     def derive_quotes(self, ticker: str, on_quote: Callable[[Quote], None], on_unknown: Callable[[], None]) -> None:
         """Report each change of the best levels, for an exchange that has no channel for quotes."""
         self._quotes = BookQuotes(ticker, self.journal)

@@ -22,19 +22,16 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.feeds.engine.ordering import InOrder
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Leave, Messages, Trades
 from relay.config.exchanges import registered_exchanges
-from relay.files.books import CONTINUED_BOOKS, SILENCE_MAX_NS, misdated_counts
+from relay.files.books import CONTINUED_BOOKS, INTERRUPTED_BOOKS, SILENCE_MAX_NS, book_of, is_adjacent, misdated_counts
 from relay.files.capture_lines import CONNECTED, SENT, CaptureLine
 from relay.files.captures import BookBefore, CaptureOptions, CaptureSink, exchange_from_url
 from relay.files.raw.extract import StoredBook
 from relay.model.books.evidence import BookEvidence
-from relay.model.books.journal import CHECKPOINT_NS, BookJournal
+from relay.model.books.journal import BookJournal
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 
 __all__ = ["PlainFormat", "connection_class"]
-
-_CONTINUED_WITHIN_NS = CHECKPOINT_NS
-"""After a longer silence, an equal sequence number may be chance, as after a restart of the exchange."""
 
 
 def connection_class(exchange: str) -> type[CapturedConnection] | None:
@@ -42,10 +39,6 @@ def connection_class(exchange: str) -> type[CapturedConnection] | None:
     package = registered_exchanges().get(exchange)
     module = f"{package}.capture"
     return import_module(module).CONNECTION if package and find_spec(module) else None
-
-
-def _is_adjacent(book: StoredBook | None, change: BookChange) -> bool:
-    return book is not None and 0 <= change.time_ns - book.time_ns <= _CONTINUED_WITHIN_NS
 
 
 class PlainFormat:
@@ -104,7 +97,7 @@ class PlainFormat:
         url = "" if self._connection is None else self._connection.url
         for ticker, book in self._books.items():
             book.flush(self._received_ns)
-            if (last := book.state) is not None:
+            if (last := book_of(book.journal, book.journal.sequence)) is not None:
                 self._last_books[ticker] = last
         self.end()
         self._cut_url = url
@@ -202,19 +195,19 @@ class PlainFormat:
     def _continue_book(self, book: OfflineBook, first: BookChange, *, is_checked: bool) -> None:
         """Restore the book that a connection's first update continues, or count that an adjacent one does not fit."""
         last = self._last_books.pop(first.ticker, None)
-        if not _is_adjacent(last, first) and self._book_before is not None:
+        if (last is None or not is_adjacent(last, first.time_ns)) and self._book_before is not None:
             last = self._book_before(first.ticker, first.time_ns)
             if last is not None and last.time_ns == first.time_ns and last.sequence != first.previous:
                 # An earlier import of this file may have stored the update itself.
                 last = self._book_before(first.ticker, first.time_ns - 1)
-        if last is None or not _is_adjacent(last, first):
+        if last is None or not is_adjacent(last, first.time_ns):
             return
         if is_checked and first.previous is not None and first.previous == last.sequence:
             # With this time of receipt, the restored book belongs to this file and not to the previous one.
             book.restore(last._replace(received_ns=first.received_ns))
             self._sink.on_count(first.ticker, CONTINUED_BOOKS)
         else:
-            self._sink.on_count(first.ticker, "books whose ids do not continue the last file, unknown until a snapshot")
+            self._sink.on_count(first.ticker, INTERRUPTED_BOOKS)
 
     def _get_or_create_book(self, connection: CapturedConnection, ticker: str) -> OfflineBook:
         if ticker in self._books:

@@ -13,8 +13,9 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.messages import MessageRows, clear_receipt_times
+from relay.files.raw.extract import StoredBook
 from relay.files.reader import MarketFile
-from relay.model.books.journal import BookJournal
+from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import (
     UNBOUNDED,
     Bounds,
@@ -31,7 +32,16 @@ from relay.model.tickers import Ticker
 from relay.model.times import format_ns
 from relay.model.venues import exchange_of_venue
 
-__all__ = ["CONTINUED_BOOKS", "SILENCE_MAX_NS", "BookReader", "misdated_counts", "problem_counts"]
+__all__ = [
+    "CONTINUED_BOOKS",
+    "INTERRUPTED_BOOKS",
+    "SILENCE_MAX_NS",
+    "BookReader",
+    "book_of",
+    "is_adjacent",
+    "misdated_counts",
+    "problem_counts",
+]
 
 _SIDES = ("bids", "asks")
 _BAD_NEIGHBOR_FLAGS = ("is_after_bad", "is_before_bad")
@@ -51,11 +61,25 @@ _TRUNCATED_LEVELS_MIN = 20
 Files do not state whether a snapshot was truncated, but no feed is truncated to so few levels.
 """
 _JUDGED_UPDATES_MIN = 5
-_CONSECUTIVE_SHARE_MIN = 0.75
+_JUMPS_SHARE_MAX = 0.1
+"""Ids that jump more often are shared with other markets, so a jump is no loss."""
 _WIDEN_NS = 10**9
 """The minimum interval between extensions of the book's known price range, since each stores a snapshot."""
 CONTINUED_BOOKS = "books that continue an earlier file"
+INTERRUPTED_BOOKS = "books whose ids do not continue the last file, unknown until a snapshot"
 _ROUTINE_COUNTS = (CONTINUED_BOOKS, "book snapshots", "book refreshed", "checksums that agree")
+
+
+def book_of(journal: BookJournal, sequence: int | None) -> StoredBook | None:
+    """Return a journal's book after its last update; None unless it is valid and all its rows are stored."""
+    if journal.levels is None or not journal.is_settled:
+        return None
+    return StoredBook(journal.time_ns, journal.received_ns, sequence, journal.levels, journal.bounds, journal.depth)
+
+
+def is_adjacent(book: StoredBook, time_ns: int) -> bool:
+    """Return whether an update is soon enough to continue a book. Later, a fitting id may be one after a restart."""
+    return 0 <= time_ns - book.time_ns <= CHECKPOINT_NS
 
 
 def misdated_counts(journal: BookJournal) -> Counter[str]:
@@ -71,17 +95,23 @@ def problem_counts(counts: Counter[str]) -> Counter[str]:
 
 
 class BookReader:
-    """Rebuilds the book from one file's rows, oldest first. The book is unknown before and after the file.
+    """Rebuilds the book from one file's rows, oldest first.
 
     Args:
+        previous: the book at the end of the previous file. A file without a snapshot may continue it.
         counts: the report's counters, to which snapshots, skipped updates and losses are added.
 
     Attributes:
         lost_until_ns: the time of the file's last row, if the book is unknown there.
+        last_book: the book after that row, if it is known.
     """
 
-    def __init__(self, file: MarketFile, ticker: Ticker, counts: Counter[str]) -> None:
+    def __init__(
+        self, file: MarketFile, ticker: Ticker, counts: Counter[str], previous: StoredBook | None = None
+    ) -> None:
         self._file = file
+        self._previous = previous
+        self.last_book: StoredBook | None = None
         self._counts = counts
         self._rows = MessageRows(BOOK)
         self._journal = BookJournal(str(ticker), store=self._rows.add)
@@ -111,6 +141,7 @@ class BookReader:
                     if self._rows.is_full:
                         yield self._flush_rows()
             self.lost_until_ns = received_ns if self._journal.levels is None else 0
+            self.last_book = book_of(self._journal, self._sequence)
             self._journal.invalidate("the file ends", received_ns)
             self._counts += misdated_counts(self._journal)
             if len(self._rows):
@@ -165,6 +196,8 @@ class BookReader:
         for (start, end), update in zip(pairwise(places), updates, strict=True):
             time_ns, received_ns, is_snapshot, is_after_bad, is_before_bad, sequence, before = update
             changes = b"[%b]" % text[start + 1 : end]
+            if self._sequence is None and not is_snapshot and not is_after_bad:
+                self._continue_previous_book(before, time_ns, received_ns)
             is_damaged = (is_after_bad or is_before_bad) and self._may_lack_a_row(time_ns)
             if is_after_bad or is_damaged:
                 self._invalidate_book("a bad row", received_ns)
@@ -184,6 +217,16 @@ class BookReader:
             self._sequence = sequence
             yield received_ns
 
+    def _continue_previous_book(self, previous_id: int, time_ns: int, received_ns: int) -> None:
+        book = self._previous
+        if book is None or not is_adjacent(book, time_ns):
+            return
+        if previous_id < 0 or previous_id != book.sequence:
+            self._counts[INTERRUPTED_BOOKS] += 1
+            return
+        self._journal.snapshot(book.levels, book.time_ns, received_ns, None, book.bounds, depth=book.depth)
+        self._counts[CONTINUED_BOOKS] += 1
+
     def _ids(self, rows: pa.Table, is_snapshot: Any) -> tuple[Any, Any]:
         """Return the last id of each row's update, and the id that must precede the update; -1 if there is none.
 
@@ -197,8 +240,8 @@ class BookReader:
         if self._has_consecutive_ids is None:
             starts = np.flatnonzero((np.diff(sequences, prepend=-1) != 0) & ~is_snapshot)
             if len(starts) >= _JUDGED_UPDATES_MIN:
-                are_next = firsts[starts[1:]] == sequences[starts[:-1]] + 1
-                self._has_consecutive_ids = bool(are_next.mean() >= _CONSECUTIVE_SHARE_MIN)
+                jumps = int((firsts[starts[1:]] != sequences[starts[:-1]] + 1).sum())
+                self._has_consecutive_ids = jumps <= max(1, _JUMPS_SHARE_MAX * len(starts))
         if self._has_consecutive_ids:
             previous = np.where(previous >= 0, previous, firsts - 1)
         return sequences, previous

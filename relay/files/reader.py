@@ -52,7 +52,6 @@ from relay.files.rows import (
 )
 from relay.files.source import DAMAGE, NoRowsError, OtherMarketError
 from relay.files.units import ListedContract, VolumeUnit, is_all_zero
-from relay.model.evidence import COUNTED_NUMBERS
 from relay.model.exchanges import facts_of
 from relay.model.kinds.form import CellType
 from relay.model.kinds.registry import QUOTE
@@ -85,6 +84,7 @@ class MarketFile:
         bad_rows: the invalid rows, which ``skip_bad_rows`` leaves out.
         ends_with_bad_row: a bad row follows the last valid row read so far.
         is_descending: the newest rows come first.
+        has_counted_ids: the trades' ids rise by one, although the market's feed has local numbers.
     """
 
     def __init__(
@@ -307,7 +307,7 @@ class MarketFile:
         """Adopt a plan and convert the first rows by it."""
         positions = dict(plan.positions)
         options = self._options
-        self._number_base = 0
+        self.has_counted_ids = False
         if "id" in positions:
             self._check_ids(positions, sample[positions["id"]], is_stated="id" in plan.stated)
         self.plan = replace(plan, positions=positions)
@@ -368,7 +368,7 @@ class MarketFile:
         elif not has_non_sequential_ids(self._ticker, self.source.header or (), at, ids, is_stated=is_stated):
             return
         elif are_ids_counted(self._ticker, ids):
-            self._number_base = COUNTED_NUMBERS.start
+            self.has_counted_ids = True
             return
         else:
             self._add_note(
@@ -508,9 +508,8 @@ class MarketFile:
             rows["order"] = pc.negate(rows["order"])
         if self._has_form:
             return pa.table(rows), batch
-        if self._number_base:
+        if self.has_counted_ids:
             rows.setdefault("exchange_trade_id", rows["id"].cast(pa.string()))
-            rows["id"] = pc.add(rows["id"], self._number_base)
         columns = ROW_COLUMNS[self.plan.kind]
         count = len(rows["time"])
         if period := self._end_period:

@@ -18,6 +18,7 @@ from relay.errors import SettingsError
 from relay.files.books import BookReader
 from relay.files.contracts import writes_rows_twice
 from relay.files.forms import KindForm
+from relay.files.raw.extract import StoredBook
 from relay.files.reader import DUPLICATES, MarketFile
 from relay.files.rows import OFF_GRID, UNFINISHED, grid_offsets, off_grid_error, union_of_masks
 from relay.files.staging import Staging
@@ -44,13 +45,18 @@ class SeriesOptions:
 class SeriesReader:
     """Converts one file to numbered table rows. A feed's rows get consecutive numbers, except across possible gaps.
 
+    Args:
+        previous_book: the ``last_book`` of the previous file.
+
     Attributes:
         counts: the numbers of gaps, snapshots and skipped updates, by their description in the report.
         proved: for a kind without a feed, the time ranges that the rows prove complete. Final once all are read.
-        lost_until_ns: see :class:`~relay.files.books.BookReader`.
+        lost_until_ns, last_book: see :class:`~relay.files.books.BookReader`.
     """
 
-    def __init__(self, file: MarketFile, ticker: Ticker, options: SeriesOptions) -> None:
+    def __init__(
+        self, file: MarketFile, ticker: Ticker, options: SeriesOptions, previous_book: StoredBook | None = None
+    ) -> None:
         if file.plan.form is None:
             raise ValueError("bars and trades have no form")
         self._file = file
@@ -62,6 +68,7 @@ class SeriesReader:
         self.counts: Counter[str] = Counter()
         self.proved: list[Range] = []
         self.lost_until_ns = 0
+        self.last_book = previous_book
 
     def tables(self, watch: Callable[[pa.Table], None] = lambda _: None) -> Iterator[pa.Table]:
         """Yield the rows in the order of their numbers. ``watch`` is given each of the file's own batches.
@@ -71,9 +78,10 @@ class SeriesReader:
         """
         batches = _with_callback(self._file.batches(), watch)
         if self._form.form.is_levels:
-            book = BookReader(self._file, self._ticker, self.counts)
+            book = BookReader(self._file, self._ticker, self.counts, self.last_book)
             yield from book.tables(batches)
             self.lost_until_ns = book.lost_until_ns
+            self.last_book = book.last_book
             return
         kind = self._form.kind
         for rows in self._sort_batches(batches):

@@ -6,11 +6,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.files.cells.numbers import NUMBER
+from relay.model.evidence import COUNTED_NUMBERS
 from relay.model.periods import MILLISECOND_NS
 from relay.model.tickers import Ticker
 from relay.model.venues import has_base_amounts
 
-__all__ = ["cut_to_milliseconds", "with_quote_amounts"]
+__all__ = ["cut_to_milliseconds", "with_counted_numbers", "with_quote_amounts"]
 
 
 def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
@@ -33,6 +34,11 @@ def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
 def cut_to_milliseconds(trades: pa.Table) -> pa.Table:
     """Truncate trade times to milliseconds, for files that are more precise than the exchange's live feed."""
     return _with_column(trades, "time", pc.multiply(pc.divide(trades["time"], MILLISECOND_NS), MILLISECOND_NS))
+
+
+def with_counted_numbers(trades: pa.Table) -> pa.Table:
+    """Turn consecutive ids into consecutive local numbers, for a market whose feed has local ones."""
+    return _with_column(trades, "id", pc.add(trades["id"], COUNTED_NUMBERS.start))
 
 
 def _with_column(trades: pa.Table, name: str, values: pa.ChunkedArray) -> pa.Table:

@@ -21,13 +21,14 @@ from relay.files.captures import CapturedTick, read_captures
 from relay.files.contracts import has_finer_times
 from relay.files.conversion import PARTIAL_BARS, PARTIAL_TRADES, ZERO_TRADES
 from relay.files.messages import MessageRows
+from relay.files.raw.extract import StoredBook
 from relay.files.reader import MarketFile
 from relay.files.records import PLACEHOLDERS
 from relay.files.rows import ROW_COLUMNS
 from relay.files.series import SeriesOptions, SeriesReader
 from relay.files.source import NoRowsError
 from relay.files.staging import CHUNK_BYTES, Staging
-from relay.files.trade_values import cut_to_milliseconds, with_quote_amounts
+from relay.files.trade_values import cut_to_milliseconds, with_counted_numbers, with_quote_amounts
 from relay.files.units import ListedContract
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import SECOND_NS
@@ -94,6 +95,7 @@ class ImportStager:
         self._messages: dict[tuple[str, str], MessageRows] = {}
         self._ticks: defaultdict[str, list[CapturedTick]] = defaultdict(list)
         self._lost_until_ns: dict[str, int] = {}
+        self._last_book: StoredBook | None = None
         self._path = Path()
         self.counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.warnings: list[str] = []
@@ -269,7 +271,7 @@ class ImportStager:
         reader = None
         if plan.form is not None:
             options = SeriesOptions(request.complete, request.skip_off_grid, report.settled_ns)
-            reader = SeriesReader(file, ticker, options)
+            reader = SeriesReader(file, ticker, options, self._last_book)
         with progress_bar(f"reading {file_name(file.path)}") as show:
             for rows in (
                 _adjusted_batches(file, ticker)
@@ -285,6 +287,7 @@ class ImportStager:
         else:
             self.counts[str(ticker)] += file.skipped
         if reader is not None:
+            self._last_book = reader.last_book
             report.proved = reader.proved
             report.lost_until_ns = reader.lost_until_ns
             self.counts[str(ticker)] += reader.counts
@@ -302,7 +305,9 @@ def _adjusted_batches(file: MarketFile, ticker: Ticker) -> Iterator[pa.Table]:
     """Yield a file's batches, with trades adjusted to match the live feed. Bars and our own exports are unchanged."""
     if file.plan.kind == "bars" or file.plan.is_export:
         return file.batches()
-    trades = (with_quote_amounts(rows, ticker) for rows in file.batches())
+    trades: Iterator[pa.Table] = (with_quote_amounts(rows, ticker) for rows in file.batches())
+    if file.has_counted_ids:
+        trades = map(with_counted_numbers, trades)
     return map(cut_to_milliseconds, trades) if has_finer_times(ticker, file.source.header or ()) else trades
 
 

@@ -26,7 +26,7 @@ _CHANGES = FileForm(
         ColumnRole("first", CellType.INTEGER, "firstupdateid"),
         ColumnRole("previous", CellType.INTEGER, "pu prevfinalupdateid prevupdateid prevseqid prevchangeid pseq"),
     ),
-    marks="issnapshot updatetype firstupdateid lastupdateid level depth pricelevel",
+    marks="issnapshot updatetype firstupdateid lastupdateid finalupdateid level depth pricelevel",
     words="snapshot snap partial l2update delta",
     names=r"(?<![a-z])(depth|book|l2|lob)(?![a-z])(?!_?ticker)|order_?book|bookdepth",
     folders=r"incremental_book_l2|bookdepth|t_depth",

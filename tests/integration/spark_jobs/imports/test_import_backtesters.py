@@ -201,3 +201,20 @@ def test_a_next_file_that_lacks_an_update_gets_no_book_and_the_loss_is_reported(
     assert counts["books whose ids do not continue the last file, unknown until a snapshot"] == 1
     assert counts["books without a snapshot"] == 1
     assert [kind for (kind,) in values(lake, BOOK, PERPETUAL, "kind")].count("DELTA") == 10
+
+
+@pytest.mark.parametrize(("first_step", "updates"), [(11, 20), (12, 10)])
+def test_a_book_continues_in_the_next_table_of_levels_only_if_its_ids_do(lake, first_step, updates):
+    header = "received_time,event_time,event_type,side,price,quantity,final_update_id,prev_final_update_id\n"
+    snapshot = "".join(f"{T0_NS + 5},{T0_MS},snapshot,{level},1,0,\n" for level in ("bid,99", "ask,101"))
+
+    def rows(steps):
+        times = {step: f"{T0_NS + step * 10**8 + 5},{T0_MS + 100 * step}" for step in steps}
+        return "".join(f"{at},update,bid,99,{step + 1},{10 * step},{10 * step - 10}\n" for step, at in times.items())
+
+    paths = [lake.folder / "first.csv", lake.folder / "next.csv"]
+    paths[0].write_text(header + snapshot + rows(range(1, 11)))
+    paths[1].write_text(header + rows(range(first_step, 21)))
+    counts = import_files(ImportRequest(paths, parse_ticker(PERPETUAL)), lake.settings).counts[PERPETUAL]
+    assert [kind for (kind,) in values(lake, BOOK, PERPETUAL, "kind")].count("DELTA") == updates
+    assert counts["updates before the first snapshot, skipped"] == (0 if updates == 20 else 9)

@@ -147,6 +147,14 @@ def test_the_counted_ids_of_gates_downloads_prove_the_time_also_between_two_impo
     assert market.column("exchange_trade_id")[:2] == ["7000", "7001"]
 
 
+def test_a_download_whose_ids_are_of_another_kind_than_the_stored_ones_fills_a_hole_by_time_and_values(site):
+    market = OneMarket(site, "KIND/USDT.GATE")
+    market.load(download(TRADES[:7]), download(TRADES[15:]), complete=True)
+    report = market.fill(download((at, 7_000 + n, size) for n, (at, _, size) in enumerate(TRADES)))
+    assert (report.added, report.disagreements) == (8, 0)
+    assert (market.column("amount"), market.missing()) == (AMOUNTS, [])
+
+
 @pytest.mark.parametrize(("exchange", "first"), [("BITSTAMP", 7_000), ("KUCOIN", 8 * 10**15), ("BITGET", TRADES[0][1])])
 def test_trades_whose_id_an_older_release_has_stored_as_their_number_are_not_doubled(site, exchange, first):
     market = OneMarket(site, f"OLD/USDT.{exchange}")

@@ -163,7 +163,7 @@ def test_a_skipped_level_ends_the_book_until_the_next_snapshot(lake, bad):
 
 
 def test_a_book_without_times_of_receipt_gets_none_and_ends_at_a_missing_update(lake):
-    changes = [f"BTCUSDT,{T + 1_000 * n},0,{780 + 10 * n},b,set,{100 + n},1,{770 + 10 * n}\n" for n in (1, 2, 4)]
+    changes = [f"BTCUSDT,{T + 1_000 * n},0,{770 + 10 * n},b,set,{100 + n},1,{760 + 10 * n}\n" for n in (1, 2, 4)]
     report = lake.load(saved(lake, "a.csv", files.DEPTH + "".join(changes)), "--ticker", PERPETUAL)
     rows = lake.rows(BOOK, PERPETUAL)
     assert (set(rows["received_ns"].to_pylist()), rows["kind"].to_pylist().count("DELTA")) == ({0}, 2)
