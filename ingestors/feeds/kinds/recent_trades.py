@@ -111,7 +111,9 @@ class RecentTradeFetcher:
 
     async def _page_back(self, listing: Listing) -> None:
         older = self._ordering.older
-        while older is not None and self._needs_older(page := self._pages[-1]) and len(page) < _PAGED_TRADES_MAX:
+        page = self._pages[-1]
+        while older is not None and self._needs_older(page) and len(page) < _PAGED_TRADES_MAX:
             if not (trades := await older(listing, page)):
                 return
-            self._pages[-1:] = [[*trades, *page]]
+            page = [*trades, *page]
+            self._pages[-1] = page

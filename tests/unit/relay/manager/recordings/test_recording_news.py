@@ -147,6 +147,7 @@ def test_time_without_any_process_is_one_notice_that_no_restart_repeats():
             "kind": "book",
             "seconds": 864_010,
             "cause": "the platform or its manager was stopped or paused",
+            "not_fetched": "NOT_IMPLEMENTED: no",
         }
     ]
     assert owner.events[0].event_type == EVENT_ERROR
