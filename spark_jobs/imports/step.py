@@ -145,10 +145,17 @@ def _numbered_trades(parameters: ImportParameters, parts: dict[int, pa.Table], r
         raise SettingsError("expected ids in all files of one time or in none; import them one by one")
     for at, source in enumerate(parts):
         if source in parameters.shared_ids:
-            ids = files[at]["id"]
-            negated = pc.if_else(pc.equal(ids, parameters.shared_ids[source]), pc.negate(ids), ids)
-            files[at] = files[at].set_column(files[at].schema.get_field_index("id"), "id", negated)
+            files[at] = _with_negated_id(files[at], parameters.shared_ids[source])
     return pa.concat_tables(files)
+
+
+def _with_negated_id(trades: pa.Table, trade_id: int) -> pa.Table:
+    is_shared = pc.equal(trades["id"], trade_id)
+    for name, value in (("id", -trade_id), ("exchange_trade_id", str(trade_id))):
+        trades = trades.set_column(
+            trades.schema.get_field_index(name), name, pc.if_else(is_shared, value, trades[name])
+        )
+    return trades
 
 
 def _with_file_name(parameters: ImportParameters, source: int, rows: pa.Table, key: str) -> pa.Table:

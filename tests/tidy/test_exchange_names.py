@@ -71,7 +71,8 @@ def listed_exchanges(source):
     known = set(registered_exchanges())
     for node in ast.walk(ast.parse(source)):
         items = node.keys if isinstance(node, ast.Dict) else getattr(node, "elts", ())
-        texts = (one.value for item in items if item for one in ast.walk(item) if isinstance(one, ast.Constant))
+        parts = (part for item in items for part in getattr(item, "elts", [item]))
+        texts = (part.value for part in parts if isinstance(part, ast.Constant))
         named = known & {text.upper() for text in texts if isinstance(text, str)}
         if len(named) > 1:
             yield sorted(named)

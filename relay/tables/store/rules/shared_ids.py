@@ -72,5 +72,7 @@ def _is_stored(trade: dict[str, Any], stored: pa.Table) -> bool:
 
 
 def _as_second(trade: dict[str, Any]) -> dict[str, Any]:
-    trade_id = abs(trade["trade_number"])
+    trade_id = trade["trade_number"]
+    if trade_id < 0:
+        return trade
     return trade | {"trade_number": -trade_id, "exchange_trade_id": trade["exchange_trade_id"] or str(trade_id)}

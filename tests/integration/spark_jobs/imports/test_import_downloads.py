@@ -177,6 +177,7 @@ def test_two_trades_under_the_consecutive_id_at_which_two_files_meet_are_both_ke
     assert market.load(*days).counts == {"already stored": 24}
     assert (sorted(market.column("amount")), market.missing()) == (AMOUNTS, [])
     assert sorted(market.column("trade_number")) == [-511, *range(500, 523)]
+    assert set(market.column("exchange_trade_id")) == {None, "511"}
 
 
 def test_a_fetch_does_not_double_a_trade_whose_id_an_older_release_has_stored_as_its_number(site):
