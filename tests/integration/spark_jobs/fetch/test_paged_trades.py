@@ -89,10 +89,19 @@ def test_the_holes_of_a_recording_close_and_no_trade_is_doubled(lake, tmp_path, 
     assert lake.missing(ticker, "tick", SPAN) == []
 
 
-@pytest.mark.parametrize("has_other_ids", [True, False], ids=["other ids", "no ids"])
-def test_trades_that_cannot_be_matched_with_their_stored_neighbors_are_refused(lake, tmp_path, has_other_ids):
+def test_whole_seconds_match_stored_neighbors_that_have_no_ids(lake, tmp_path):
+    true = as_recorded(tmp_path, BITGET)
+    store_runs(lake, BITGET, [replaced(true[:30], "exchange_trade_id", [None] * 30)])
+    hole = Range(true["time_ns"][29].as_py(), SPAN.end_ns)
+    lake.fetch_missing(BITGET, "tick", hole)
+    assert sorted(lake.rows(BITGET, "tick")["amount"].to_pylist()) == sorted(true["amount"].to_pylist())
+    assert lake.missing(BITGET, "tick", hole) == []
+
+
+def test_trades_that_cannot_be_matched_with_their_stored_neighbors_are_refused(lake, tmp_path):
     before = as_recorded(tmp_path, BITGET)[:30]
-    ids = [f"other-{index}" if has_other_ids else None for index in range(len(before))]
+    before = replaced(before, "amount", [2 * amount for amount in before["amount"].to_pylist()])
+    ids = [f"other-{index}" for index in range(len(before))]
     store_runs(lake, BITGET, [replaced(before, "exchange_trade_id", ids)])
     hole = Range(before["time_ns"][-1].as_py(), SPAN.end_ns)
     lake.fetch_missing(BITGET, "tick", hole)
