@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from ingestors.engine.pauses import PauseWatch
 from ingestors.feeds.feed_log import FeedLog
 from ingestors.feeds.forwarder import LogForwarder
+from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.stamps import Stamper
@@ -31,6 +32,7 @@ class FeedDependencies:
         lagging_after_ns: a feed that is further behind reports it in its heartbeats.
         is_batched: the log gets tick batches instead of one record for each tick.
         urgent: the names of the feeds for which more than the sink waits, or which take part in a handover.
+        book_gaps: tickers whose book has lost updates on a working connection, with the time. The service takes them.
     """
 
     sink: TickSink
@@ -45,3 +47,4 @@ class FeedDependencies:
     warnings: FeedLog = field(default_factory=FeedLog)
     pauses: PauseWatch = field(default_factory=PauseWatch)
     urgent: set[str] = field(default_factory=set)
+    book_gaps: list[tuple[str, Range]] = field(default_factory=list)

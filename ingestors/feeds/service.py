@@ -24,6 +24,7 @@ from ingestors.feeds.engine.roles import OvertakenRole
 from ingestors.feeds.heartbeats import ConnectionProgress, Heartbeats
 from ingestors.feeds.kinds.builder import FeedBuilder
 from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.numbered_trades import NumberedTradeFeed
 from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.listing_checks import ListingChecks
 from ingestors.feeds.live_market import LiveMarket
@@ -409,6 +410,7 @@ class LiveService:
             self._on_subscribers_changed({topic for topic, _ in changes})
         for topic, is_on in changes:
             self._on_subscription(topic, is_on=is_on)
+        self._pass_on_book_gaps()
         due = self._scheduler.due()
         await self._run_feed_timers(due, now_ns)
         if any(feed.is_stale and self._has_standby(feed) for feed in due):
@@ -417,6 +419,14 @@ class LiveService:
         self._flush(now_ns)
         self._shared.counters.set("live.tickers", len(self._attempts))
         self._shared.forwarder.turn()
+
+    def _pass_on_book_gaps(self) -> None:
+        """Have a market's trades checked if its book shows a loss, since local numbers would not show theirs."""
+        gaps = self._shared.book_gaps
+        while gaps:
+            ticker, within = gaps.pop()
+            if isinstance(feed := self._feed_of(ticker), NumberedTradeFeed):
+                feed.on_possible_loss(within)
 
     async def _run_feed_timers(self, due: Sequence[Feed], now_ns: int) -> None:
         """Yield to the sockets between batches.

@@ -15,6 +15,7 @@ from relay.errors import SettingsError
 from relay.files.messages import MessageRows, clear_receipt_times
 from relay.files.raw.extract import StoredBook
 from relay.files.reader import MarketFile
+from relay.files.silences import UNUSUAL, RecentSilences
 from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import (
     UNBOUNDED,
@@ -113,6 +114,7 @@ class BookReader:
         self._previous = previous
         self.last_book: StoredBook | None = None
         self._counts = counts
+        self._silences = RecentSilences()
         self._rows = MessageRows(BOOK)
         self._journal = BookJournal(str(ticker), store=self._rows.add)
         self._facts = facts_of(ticker.exchange)
@@ -362,7 +364,11 @@ class BookReader:
     def _is_gap(self, silence_ns: int) -> bool:
         if silence_ns > SILENCE_MAX_NS:
             self._counts["silences of over 10 s, stored as gaps"] += 1
-        return silence_ns > SILENCE_MAX_NS
+            return True
+        is_unusual = self._silences.is_unusual(silence_ns)
+        if is_unusual:
+            self._counts[UNUSUAL] += 1
+        return is_unusual
 
 
 def _level_columns(side: str, at: int) -> tuple[str, str]:

@@ -21,6 +21,7 @@ from relay.files.forms import KindForm
 from relay.files.raw.extract import StoredBook
 from relay.files.reader import DUPLICATES, MarketFile
 from relay.files.rows import OFF_GRID, UNFINISHED, grid_offsets, off_grid_error, union_of_masks
+from relay.files.silences import UNUSUAL, unusual_silences
 from relay.files.staging import Staging
 from relay.model.kinds.form import own_columns
 from relay.model.kinds.kind import Kind
@@ -190,7 +191,9 @@ class SeriesReader:
             is_silent = np.diff(joined["key"].to_numpy()) > silence_ns
             name = f"silences of over {silence_ns // SECOND_NS} s, stored as gaps"
             self.counts += Counter({name: int(is_silent.sum())})
-            is_after_gap |= is_silent
+            is_unusual = unusual_silences(joined["key"].to_numpy()) & ~is_silent
+            self.counts += Counter({UNUSUAL: int(is_unusual.sum())})
+            is_after_gap |= is_silent | is_unusual
         return is_after_gap
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from relay.model import sources
 from relay.model.intervals import IntervalSet
 from relay.model.periods import DAY_NS
-from relay.model.ranges import Range, union
+from relay.model.ranges import Range, subtract_all, union
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 __all__ = [
     "COUNTED_NUMBERS",
     "LOCAL_NUMBERS",
+    "LOSS_NUMBER",
     "REACH_NS",
     "WITNESSED",
     "Run",
@@ -43,6 +44,8 @@ COUNTED_NUMBERS = range(10**15, 10**15 + 10**14)
 As times they lie before 2005, so no feed gives them.
 """
 
+LOSS_NUMBER = -(2**62) + 1
+"""A span with this ``last`` proves nothing. It marks time in which a second source has shown that rows are missing."""
 REACH_NS = 32 * DAY_NS
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
 WITNESSED = "/witnessed"
@@ -171,6 +174,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
     if is_local:
         # Sort by time: local numbers derive from clocks, so a run that fills a hole may be numbered out of order.
         runs = sorted(runs, key=lambda run: (run.first_ns, run.first))
+        runs = _without_fills_of_runs(runs, whole)
     holes = []
     for index, run in enumerate(runs):
         # Exclude the run's first and last timestamp, because a missing adjacent trade may share either one.
@@ -195,8 +199,25 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         if not known.absent(first_ns, last_ns):
             known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))
     found = [Range(first, last + 1) for first, last in known.spans]
-    # A jump between local numbers does not imply missing rows, so it refutes no span.
-    return union([*found, *whole]) if is_local else found
+    if not is_local:
+        return found
+    if lost := union(Range(span.start_ns, span.end_ns) for span in spans if span.last == LOSS_NUMBER):
+        found = subtract_all(found, lost)
+    # Neither a jump between local numbers nor a feed's loss refutes the span of a fetch or a file.
+    return union([*found, *whole])
+
+
+def _without_fills_of_runs(runs: Sequence[Run], whole: Sequence[Range]) -> Sequence[Run]:
+    """Drop the runs that a fetch has added inside another run, which they would otherwise seem to contradict."""
+    if not whole:
+        return runs
+    fetched = IntervalSet((one.start_ns, one.end_ns - 1) for one in whole)
+    kept: list[Run] = []
+    for run in runs:
+        is_inside = bool(kept) and kept[-1].first_ns < run.first_ns and run.last_ns < kept[-1].last_ns
+        if not is_inside or fetched.absent(run.first_ns, run.last_ns):
+            kept.append(run)
+    return kept
 
 
 def _index_spans(spans: Iterable[Span]) -> tuple[list[Range], dict[int, int], dict[int, int]]:

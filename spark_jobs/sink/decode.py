@@ -18,7 +18,7 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.rows.spans import latest_spans, spans_table
 from relay.tables.schema import QUARANTINE_COLUMNS
 from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord, iter_raw_records, quarantine_row
-from spark_jobs.sink.heartbeats import correction_mark_rows, heartbeat_span_row, take_heartbeats
+from spark_jobs.sink.heartbeats import correction_mark_rows, heartbeat_span_row, loss_mark_row, take_heartbeats
 from spark_jobs.sink.record_batches import take_record_batches
 from spark_jobs.ticks.batch_columns import slice_records
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker, messages_of, trade_number
@@ -200,6 +200,8 @@ class _BatchDecoder:
             raise EnvelopeError(RejectReason.WRONG_TOPIC, f"expected {expected}, got {type(message).__name__}")
         elif message.late_batch:
             self.late.append(record._replace(value=message.late_batch))
+        elif message.lost_by:
+            self._span_rows.append(loss_mark_row(message, record))
         elif message.corrections:
             self._span_rows += correction_mark_rows(message, record)
         elif message.quiet_until and (number := trade_number(message.last_trade_id)) >= 0:

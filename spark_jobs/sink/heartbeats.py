@@ -21,14 +21,16 @@ from relay.protocol.record_batch import batch_head
 from relay.protocol.registry import MessageType
 from relay.protocol.v1 import market_pb2
 from relay.tables.rows.correction_marks import mark_rows
+from relay.tables.rows.loss_marks import loss_row
 from relay.tables.rows.spans import span_row
 from relay.tables.schema import SPANS_COLUMNS
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, check_ticker, ticker_from_key
 
-__all__ = ["correction_mark_rows", "heartbeat_span_row", "take_heartbeats"]
+__all__ = ["correction_mark_rows", "heartbeat_span_row", "loss_mark_row", "take_heartbeats"]
 
 _HEAD = VERSION_FRAME + bytes([MessageType.HEARTBEAT])
+_WITNESS_CHARACTERS_MAX = 40
 _HEARTBEATS_MIN = 100
 """Fewer heartbeats are decoded faster one by one."""
 
@@ -56,6 +58,15 @@ def correction_mark_rows(heartbeat: market_pb2.Heartbeat, record: RawRecord) -> 
     return list(mark_rows(heartbeat.ticker, heartbeat.feed or TICK.name, texts, within, str(heartbeat.epoch)))
 
 
+def loss_mark_row(heartbeat: market_pb2.Heartbeat, record: RawRecord) -> dict[str, Any]:
+    """Return the mark of a heartbeat that names a loss. Raises ``ValueError`` or ``PeerError`` if it is invalid."""
+    check_ticker(heartbeat.ticker, record.key or b"")
+    if not heartbeat.lost_from < heartbeat.lost_until <= TIME_NS_MAX:
+        raise ValueError(f"expected a loss that ends after its start and before 2100, got {heartbeat.lost_until} ns")
+    lost = Range(heartbeat.lost_from, heartbeat.lost_until)
+    return loss_row(heartbeat.ticker, heartbeat.feed or TICK.name, lost, heartbeat.lost_by[:_WITNESS_CHARACTERS_MAX])
+
+
 def take_heartbeats(records: pa.Table) -> tuple[list[pa.Table], pa.Table]:
     """Return the spans of the valid heartbeats, and the other records, among them heartbeats that carry more."""
     is_taken = pc.starts_with(records["value"].fill_null(b""), _HEAD).to_numpy()
@@ -74,7 +85,7 @@ def take_heartbeats(records: pa.Table) -> tuple[list[pa.Table], pa.Table]:
     is_taken[is_taken] = counts > 0
     newest_ns = np.maximum(fields.numbers("quiet_until"), fields.numbers("last_trade_time"))
     is_valid = (newest_ns <= TIME_NS_MAX) & (newest_ns - AHEAD_NS_MAX <= fields.numbers("sent_at"))
-    is_valid &= ~fields.has("late_batch") & ~fields.has("corrections")
+    is_valid &= ~fields.has("late_batch") & ~fields.has("corrections") & ~fields.has("lost_by")
     spans = _spans_of_columns(records["key"].filter(is_taken), fields, is_valid)
     is_taken[is_taken] = is_valid
     return [spans], records.filter(~is_taken)

@@ -28,6 +28,7 @@ from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.rows.coverage import coverage_row
+from relay.tables.rows.loss_marks import loss_row
 from relay.tables.rows.spans import span_row
 from relay.tables.store.rules.id_restarts import renumber_to_stored_series
 from relay.tables.store.rules.overlapping_runs import without_overlaps
@@ -257,6 +258,10 @@ class Tables(MemoryTables):
             if message.late_batch:
                 for state in batch_messages(message.late_batch):
                     self.late[feed_name(state.ticker, _KIND_OF[type(state)])][state.number] = state
+            elif message.lost_by:
+                kind = message.feed or "tick"
+                mark = loss_row(message.ticker, kind, Range(message.lost_from, message.lost_until), message.lost_by)
+                self._fetched_spans[feed_name(message.ticker, kind)].append(mark)
             elif message.quiet_until and message.last_trade_id:
                 feed = feed_name(message.ticker, message.feed or "tick")
                 self._spans[feed][int(message.last_trade_id)] = message

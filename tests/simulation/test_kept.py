@@ -138,3 +138,24 @@ def test_a_first_quote_from_rest_does_not_overtake_quotes_that_wait_in_a_batch()
     with world.running({ticker: ["quote"]}):
         world.scheduler.run(30 * SECOND)
     assert [sequence_of(row) for _, row in sorted(world.tables.rows[f"{ticker}|quote"].items())] == [2, 3]
+
+
+@with_and_without_lanes
+@pytest.mark.parametrize("seconds", [1, 2.5])
+def test_a_cut_during_a_short_pause_hides_no_undated_quote(seed, seconds):
+    with _working(seed, ingestors=1) as world:
+        [ingestor] = world.ingestors
+        market = world.markets["BUSY/USDT.BINANCE"]
+        exchange = world.exchanges["BINANCE"]
+        ingestor.process.pause()
+        exchange._change_book(market)
+        world.scheduler.run(100 * MS)
+        for socket in _sockets(world):
+            socket.drop()
+        world.scheduler.run(int(seconds * SECOND) // 2)
+        exchange._change_book(market)
+        lost = market.books[-1]
+        world.scheduler.run(int(seconds * SECOND) // 2)
+        ingestor.process.resume()
+        world.scheduler.run(MINUTE)
+        assert not any(one.start_ns <= lost.time_ns < one.end_ns for one in world.tables.complete_time(UNDATED[0]))

@@ -159,6 +159,11 @@ class ConnectionFreshness:
         """The measured delay of the connection's last frame."""
         return self._delay_ns
 
+    @property
+    def answered_ping_ns(self) -> int | None:
+        """When the newest answered ping was sent; None before the first pong."""
+        return self._answered_ping_ns
+
     def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
         """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""
         transit_ns = self._transits.recent_ns

@@ -71,6 +71,7 @@ class BookDriver:
             is_fetched=sync.fetch is not None,
             is_unchecked=sync.evidence is BookEvidence.NONE,
             count=lambda name: shared.counters.add(f"live.book.{name}"),
+            on_gap=lambda within: shared.book_gaps.append((str(listing.ticker), within)),
         )
         self._fetching: asyncio.Task[None] | None = None
         self._is_requesting = False

@@ -14,6 +14,7 @@ from ingestors.exchanges.quotes import best_of
 from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
+from ingestors.feeds.engine.messages.order import is_dated
 from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import (
     BadMessage,
@@ -28,6 +29,7 @@ from ingestors.feeds.engine.witness import BestLevels
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.lanes import Lane
 from relay.model.kinds.registry import KINDS, QUOTE
+from relay.model.ranges import Range
 from relay.protocol.deadlines import LEASE_NS, WORK_HEARTBEAT_NS
 from relay.protocol.topics import SNAPSHOT_MARK
 from relay.protocol.v1.book_pb2 import Quote
@@ -86,6 +88,7 @@ class MessageFeed(WitnessedFeed):
                         self._publish_and_log(())
                         self._current = b""
                 case Disconnected():
+                    self._end_run_at_last_pong()
                     self._interrupt()
                 case Stalled():
                     self._interrupt(FeedPhase.MUTE)
@@ -350,6 +353,21 @@ class MessageFeed(WitnessedFeed):
             self._shared.counters.add(f"live.{self._kind.name}.resynchronized")
             _LOG.warning("feed_out_of_sequence", ticker=event.ticker, kind=self._kind.name, reason=fault)
             self._subscribe_again()
+
+    def _end_run_at_last_pong(self) -> None:
+        """Make the end of a run without exchange times missing, from the sending of the last answered ping on.
+
+        After a pause of this process, its last states have times of receipt at which the connection had already ended.
+        """
+        self.settle(is_proved=False)
+        numbering = self._engine.numbering
+        pinged_ns = self.freshness.answered_ping_ns
+        if pinged_ns is None or not numbering.is_unbroken or not self._kind.has_state or is_dated(numbering.last):
+            return
+        start_ns = pinged_ns + self._shared.wall_ns() - self._shared.monotonic_ns()
+        if lost := Range(start_ns, max(start_ns, numbering.newest_ns, self._engine.quiet_until_ns)):
+            self.heartbeat()
+            self.output.log_loss(lost, "pong")
 
     def _interrupt(self, phase: FeedPhase = FeedPhase.CONNECTING) -> None:
         self.settle(is_proved=False)

@@ -10,7 +10,8 @@ from typing import Any
 from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.feeds.engine.commands import FeedPhase
-from ingestors.feeds.engine.hole_before_run import HoleBeforeRun, time_step_ns
+from ingestors.feeds.engine.doubted_times import DoubtedTimes
+from ingestors.feeds.engine.hole_before_run import HoleBeforeRun, RecoveredTrades, time_step_ns
 from ingestors.feeds.engine.local_numbers import InterruptionCoverage, LocalNumbering
 from ingestors.feeds.engine.resumption import last_ids_of
 from ingestors.feeds.engine.values import (
@@ -31,6 +32,7 @@ from ingestors.feeds.kinds.recovered_trades import RecoveredTradeLog
 from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.lanes import Lane
 from relay.model.periods import MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["NumberedTradeFeed"]
@@ -42,6 +44,8 @@ _QUIET_FETCHES_MAX = 4
 _FIRST_SNAPSHOT_NS = 10 * MINUTE_NS
 """How old the stored trades of a market's first snapshot may be. That includes the first ones of a new listing."""
 _HOLES_MAX = 4
+_DOUBT_NS = 2 * SECOND_NS
+"""By then the time that a book's gap has put in doubt is over."""
 
 
 class NumberedTradeFeed(TradeFeed):
@@ -64,6 +68,7 @@ class NumberedTradeFeed(TradeFeed):
         """The snapshot of the present subscription, until a run has begun."""
         self._is_unconfirmed = False
         """REST alone has ended an interruption. It may lag, so the next live trade is compared with another page."""
+        self._doubts = DoubtedTimes()
         self._expect_run()
 
     @property
@@ -83,11 +88,24 @@ class NumberedTradeFeed(TradeFeed):
         need = self._page_need()
         if need is not None:
             self._recent.start_if_due(self.market.listing, need, now_ns)
+        self._log_recovered(self._doubts.take_answers(now_ns))
         super().on_timer(now_ns)
-        if self._numbering.is_holding or need is not None:
+        if self._numbering.is_holding or need is not None or self._doubts.has_answers:
             self._wake()
 
+    def on_possible_loss(self, within: Range) -> None:
+        """Make a time missing in which the market's book has lost updates, and fetch its trades."""
+        if not self._is_writing() or self._engine.last_number is None:
+            return
+        self.heartbeat()
+        self.output.log_loss(self._doubts.add(within, self._shared.monotonic_ns()), "book")
+        self._shared.counters.add("live.ticks.doubted")
+        if self._page_need() is not None and not self._numbering.is_holding and not self._engine.open_gaps:
+            self._recent.schedule(self._shared.monotonic_ns() + _DOUBT_NS)
+        self._wake()
+
     def stop(self) -> None:
+        self._log_recovered(self._doubts.take_answers(None))
         self._recent.cancel()
         self._holes.clear()
         super().stop()
@@ -232,6 +250,8 @@ class NumberedTradeFeed(TradeFeed):
         is_up = self._engine.state is FeedPhase.UP
         if (self._numbering.is_holding and is_up) or any(hole.needs_page for hole in self._holes):
             return Need.FEED
+        if self._doubts.needs_page:
+            return Need.POLL
         # A quiet market's trades stay in reach, so it yields to the markets that hold live ones.
         return Need.FETCH if is_up and self._engine.open_gaps and self._recent.tries < _QUIET_FETCHES_MAX else None
 
@@ -247,11 +267,29 @@ class NumberedTradeFeed(TradeFeed):
         if page:
             with self.gate.closed():
                 self._on_page(page)
+        if self._doubts.needs_page:
+            self._decide_doubts(page)
         if not self._numbering.is_holding:
             self._recent.take_pages()
         for hole in self._holes:
             hole.on_fetch_ended()
         self._wake()
+
+    def _decide_doubts(self, page: Sequence[LiveTrade]) -> None:
+        """End the run, unless a page shows that nothing was lost.
+
+        The numbers of the next run then lie above those that a fetch gives to the lost trades, as the sink expects.
+        """
+        numbering = self._numbering
+        trades = self._doubts.on_page(page, self._shared.monotonic_ns(), streamed_ns=self._engine.times_ns[0])
+        with self.gate.closed():
+            is_whole = trades is not None and all(numbering.has_seen(trade.native_id) for trade in trades)
+            if is_whole or not numbering.has_run or numbering.is_holding or self._engine.state is not FeedPhase.UP:
+                return
+            super()._order(Disconnected(self._records.ticker, LostCause.DISCONNECT))
+            super()._order(Connected(self._records.ticker))
+            self._restart_numbering(without=page)
+        self._recent.schedule(self._shared.monotonic_ns() + _QUIET_NS)
 
     def _on_page(self, page: Sequence[LiveTrade]) -> None:
         numbering = self._numbering
@@ -309,9 +347,12 @@ class NumberedTradeFeed(TradeFeed):
         self, page: Sequence[LiveTrade], is_numbered: Callable[[str], bool], *, is_snapshot: bool = False
     ) -> None:
         for hole in self._holes:
-            for recovered in hole.recover(page, is_numbered, is_snapshot=is_snapshot):
-                if self._is_writing():
-                    self._recovered.append(recovered, self.market.listing)
+            self._log_recovered(hole.recover(page, is_numbered, is_snapshot=is_snapshot))
+
+    def _log_recovered(self, parts: Sequence[RecoveredTrades]) -> None:
+        for part in parts:
+            if self._is_writing():
+                self._recovered.append(part, self.market.listing)
 
     def _report_latest(self, number: int, time_ns: int) -> None:
         if self._is_leased():

@@ -7,6 +7,7 @@ from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.kinds.log_batch import LogBatch
 from ingestors.feeds.spill import LogEntry
 from relay.model.kinds.registry import GAP, KINDS
+from relay.model.ranges import Range
 from relay.protocol.deadlines import CORRECTION_MARK_NS
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.registry import MessageType
@@ -84,6 +85,11 @@ class Output:
         """
         self._heartbeat = stamped
         self.log(stamped)
+
+    def log_loss(self, lost: Range, witness: str) -> None:
+        """Log a copy of the last heartbeat that makes a time missing, although the rows' numbers have no gap."""
+        mark = Heartbeat(ticker=self._records.ticker, lost_from=lost.start_ns, lost_until=lost.end_ns, lost_by=witness)
+        self.log(self._heartbeat + mark.SerializeToString(), is_kept=True)
 
     def log_corrections(self, heartbeat: bytes) -> None:
         """Now and then, log a copy of a stamped heartbeat that has the corrections, so that the tables name them."""

@@ -112,7 +112,7 @@ class TradeFeed(Feed):
             gap_sequence=self._shared.stamper.sequence(self.output.gap_topic),
         )
         if self.output.dropped is None:
-            self.output.log(stamped)
+            self.output.log_heartbeat(stamped)
 
     def stop(self) -> None:
         """Cancel the fetches, open a gap, and send a last heartbeat with the state DOWN."""

@@ -22,12 +22,12 @@ from relay.tables.read.rows_before import Times
 from relay.tables.rows.trade_sums import run_starts
 from relay.tables.verify.votes import floats
 
-__all__ = ["UPDATES_MIN", "BestLevelsCheck", "first_time_per_interval"]
+__all__ = ["LASTING_NS", "SKEW_NS", "UPDATES_MIN", "BestLevelsCheck", "first_time_per_interval"]
 
 _STEP_NS = 200_000_000
-_SKEW_NS = 50_000_000
+SKEW_NS = 50_000_000
 """The channels timestamp a change differently, so a book's price need only lie among the quotes this close to it."""
-_LASTING_NS = 500_000_000
+LASTING_NS = 500_000_000
 UPDATES_MIN = 3
 """The fewest book updates over which a difference must persist to count. It must also last half a second."""
 
@@ -48,7 +48,7 @@ class BestLevelsCheck:
     def add(self, times: Times, book: pa.Table, quotes_at: Callable[[Times], pa.Table]) -> None:
         """Compare the book's best levels at ascending times with the quotes. What is not known is null."""
         # Look up all three sets of times in one call, so that the quotes are read only once.
-        asked, places = np.unique(np.concatenate([times - _SKEW_NS, times, times + _SKEW_NS]), return_inverse=True)
+        asked, places = np.unique(np.concatenate([times - SKEW_NS, times, times + SKEW_NS]), return_inverse=True)
         around = list(map(quotes_at(asked).take, np.split(places, 3)))
         quotes = around[1]
         for side in ("bid", "ask"):
@@ -131,7 +131,7 @@ def _equals_previous_mask(values: np.ndarray) -> np.ndarray:
 def _long_mismatch_runs_with_skew(times: Times, is_wrong: np.ndarray, is_off: np.ndarray) -> Iterator[tuple[int, int]]:
     """Yield the first and last row of each long run of mismatches between book and quotes.
 
-    A row that matches only a slightly earlier or later quote (within ``_SKEW_NS``) does not end a run.
+    A row that matches only a slightly earlier or later quote (within ``SKEW_NS``) does not end a run.
     """
     kept = np.flatnonzero(is_wrong | ~is_off)
     for first, last in _long_mismatch_runs(times[kept], is_wrong[kept], is_wrong[kept]):
@@ -143,5 +143,5 @@ def _long_mismatch_runs(times: Times, is_wrong: np.ndarray, goes_on: np.ndarray)
     is_joined = is_wrong & goes_on & np.append(False, is_wrong[:-1])
     firsts = np.flatnonzero(is_wrong & ~is_joined)
     lasts = np.flatnonzero(is_wrong & ~np.append(is_joined[1:], False))
-    is_long = (lasts - firsts + 1 >= UPDATES_MIN) & (times[lasts] - times[firsts] >= _LASTING_NS)
+    is_long = (lasts - firsts + 1 >= UPDATES_MIN) & (times[lasts] - times[firsts] >= LASTING_NS)
     yield from zip(firsts[is_long].tolist(), lasts[is_long].tolist(), strict=True)

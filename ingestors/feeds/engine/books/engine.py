@@ -22,6 +22,7 @@ from relay.model.books.journal import BookJournal, RunState
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrow_bounds_to_depth
 from relay.model.books.validity import CROSSED, MUTE
 from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import QUIET_MARGIN_NS, REPLACED_NS
 
@@ -44,6 +45,7 @@ class BookEngine:
         is_recorded: the input is a capture, whose snapshots arrive unrequested, so recent deltas are buffered.
         is_unchecked: the deltas are linked by the adapter and not by the exchange, so they reveal no loss.
         count: called with the name of a counter.
+        on_gap: called with the exchange time in which updates are missing, although the connection works.
 
     Attributes:
         refresh_prices: the lowest best bid and the highest best ask that need no new snapshot.
@@ -60,6 +62,7 @@ class BookEngine:
         is_recorded: bool = False,
         is_unchecked: bool = False,
         count: Callable[[str], None] = lambda _: None,
+        on_gap: Callable[[Range], None] = lambda _: None,
     ) -> None:
         self.journal = journal
         self._decimals = decimals
@@ -69,6 +72,7 @@ class BookEngine:
         self.limit = 0
         self.breaks = 0
         self._count = count
+        self._on_gap = on_gap
         self._buffer = DeltaBuffer()
         self._replacement = ReplacementMessages()
         self._schedule = SnapshotSchedule(is_fetched=is_fetched)
@@ -340,6 +344,8 @@ class BookEngine:
             elif is_new and change.received_ns - journal.received_ns > SNAPSHOT_NS:
                 self.fail(f"the stream stays behind the snapshot at {current}", change.received_ns)
         elif change.connection == self._connection or change.received_ns - journal.received_ns > REPLACED_NS:
+            if change.connection == self._connection and journal.is_dated and journal.time_ns < change.time_ns:
+                self._on_gap(Range(journal.time_ns, change.time_ns))
             self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
         else:
             self._replacement.buffer_future_delta(change)

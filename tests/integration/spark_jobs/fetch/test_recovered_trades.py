@@ -58,6 +58,7 @@ class World(NullSink, NullForwarder):
         self.step_ns = step_ns
         self.lag_ns = 0
         self.is_rest_down = False
+        self.is_mute = False
         self.now_ns = lake.start_ns + 7 * MS
         self.trades = []
         self.delivered = set()
@@ -74,7 +75,7 @@ class World(NullSink, NullForwarder):
             name = str(4_099 * len(self.trades))
             values = self.now_ns // 1_000, self.now_ns, 100, 1, 0, 0, True, self.now_ns
             self.trades.append(LiveTrade(*values, native_id=name, exchange_id=name))
-        if self.is_connected:
+        if self.is_connected and not self.is_mute:
             self.feed.on_event(Trades(TICKER, self._deliver(self.trades[-count:])))
 
     def start(self):
@@ -299,6 +300,50 @@ def test_an_outage_is_filled_when_rest_returns_after_the_stream(lake):
     world.run(7, per_step=1)
     world.store()
     assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
+
+
+def mute(world, seconds, *, per_step):
+    """Let the exchange leave messages out on a working connection, as the market's book then shows."""
+    start_ns = world.now_ns
+    world.is_mute = True
+    world.run(seconds, per_step=per_step)
+    world.is_mute = False
+    world.feed.on_possible_loss(Range(start_ns, world.now_ns))
+
+
+@pytest.mark.parametrize("step_ns", [MS, S])
+@pytest.mark.parametrize("later", [0, 1], ids=["quiet", "busy"])
+def test_trades_that_were_lost_with_book_updates_are_missing_until_a_page_has_them(lake, later, step_ns):
+    world = recording(lake, step_ns=step_ns)
+    mute(world, 4, per_step=1)
+    world.run(1, per_step=1)
+    world.store()
+    assert world.stored_ids() != world.true_ids()
+    assert world.lost_in_complete_time() == []
+    for _ in range(4):
+        world.run(15, per_step=later)
+        world.store()
+    assert (world.stored_ids(), world.missing(until_ns=world.now_ns - 10 * S)) == (world.true_ids(), [])
+
+
+def test_a_gap_of_the_book_costs_no_time_and_no_gap_if_the_page_has_no_other_trades(lake):
+    world = recording(lake)
+    mute(world, 4, per_step=0)
+    for _ in range(3):
+        world.run(15, per_step=1)
+        world.store()
+    assert (world.stored_ids(), world.missing(), world.requests) == (world.true_ids(), [], 1)
+    assert [one.from_trade_id for one in world.logged if isinstance(one, market_pb2.Gap)] == ["", ""]
+
+
+def test_trades_that_were_lost_with_book_updates_stay_missing_without_a_page(lake):
+    world = recording(lake)
+    world.is_rest_down = True
+    mute(world, 4, per_step=1)
+    world.run(60, per_step=1)
+    world.store()
+    assert world.missing() != []
+    assert world.lost_in_complete_time() == []
 
 
 def test_the_first_trades_of_a_new_listing_come_from_its_snapshot(lake):

@@ -1,0 +1,105 @@
+"""Quotes that were lost beside their book become missing, and sound ones do not."""
+
+import random
+import threading
+
+import numpy as np
+import pytest
+
+from relay.model.kinds.registry import BOOK, QUOTE
+from relay.model.ranges import ALL_TIME, Range
+from relay.observability import Counters
+from relay.protocol.envelope import encode_record
+from relay.protocol.v1.book_pb2 import BookUpdate, Quote
+from relay.tables.verify.lost_quotes import LostQuoteFinder
+from spark_jobs.imports.job import ImportRequest, import_files
+from spark_jobs.run import STREAMING_JOBS
+from spark_jobs.sink.job import SINKS
+from spark_jobs.verify.recent_quotes import RecentQuoteCheck
+from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
+from tests.support.stored.stream_jobs import DrivenJob
+
+STEP_NS = S // 10
+STEPS = 900
+RECORDED = Range(MIDNIGHT + 1, MIDNIGHT + 70 * S)
+
+
+def at(step):
+    return MIDNIGHT + step * STEP_NS
+
+
+def recorded(tmp_path, sent):
+    """Return tables in which each market's best bid has changed at every step, and `sent` chooses the quotes."""
+    lake = ArchiveLake(tmp_path)
+    for ticker, is_sent in sent.items():
+        quotes = filter(is_sent, range(STEPS))
+        for number, step in enumerate(quotes, MIDNIGHT // 1_000):
+            levels = {"bid_price": 99, "bid_amount": 1 + step, "ask_price": 101, "ask_amount": 5}
+            times = {"timestamp": at(step), "received_at": at(step) + 9}
+            quote = Quote(ticker=ticker, number=number, sequence=1 + step, **times, **levels)
+            lake.log.append(QUOTE.log_topic, key=ticker.encode(), value=encode_record(quote))
+        for step in range(STEPS):
+            update = BookUpdate(ticker=ticker, number=MIDNIGHT // 1_000 + step, timestamp=at(step), sequence=1 + step)
+            update.kind = BookUpdate.DELTA if step else BookUpdate.SNAPSHOT
+            update.bid_prices.append(99)
+            update.bid_amounts.append(1 + step)
+            lake.log.append(BOOK.log_topic, key=ticker.encode(), value=encode_record(update))
+    for name in SINKS:
+        DrivenJob(lambda name=name: STREAMING_JOBS[name](lake.context())).turn()
+    check = RecentQuoteCheck(lake.settings.tables(), Counters(), now_ns=MIDNIGHT)
+    check.poll(at(STEPS), stopping=threading.Event())
+    return lake
+
+
+def test_a_loss_is_missing_and_a_habit_of_the_exchange_is_not(tmp_path):
+    sent = {
+        "SOUND/USDT.BINANCE": lambda _: True,
+        "ONE/USDT.BINANCE": lambda step: step != 50,
+        # This loss spans two of the times that are read at once.
+        "LONG/USDT.BINANCE": lambda step: not 190 <= step < 430,
+        "LONG/USDT.BITGET": lambda step: not 195 <= step < 215,
+        "SAMPLED/USDT.BITGET": lambda step: step % 3 == 0,
+        "ODD/USDT.BINANCE": lambda step: step % 3 == 0,
+    }
+    lake = recorded(tmp_path, sent)
+    assert {ticker: lake.missing(ticker, "quote", RECORDED) for ticker in sent} == {
+        "SOUND/USDT.BINANCE": [],
+        "ONE/USDT.BINANCE": [Range(at(49) + 1, at(51))],
+        "LONG/USDT.BINANCE": [Range(at(189) + 1, at(430))],
+        "LONG/USDT.BITGET": [Range(at(194) + 1, at(215))],
+        "SAMPLED/USDT.BITGET": [],
+        "ODD/USDT.BINANCE": [],
+    }
+    assert len(lake.rows("ONE/USDT.BINANCE", "quote")) == STEPS - 1
+
+
+@pytest.mark.parametrize(
+    ("name", "planted"),
+    [
+        ("books/binance-spot-btcusdt-2024.gz", 100),
+        ("width/binance-coinm-2021.gz", 0),
+        ("width/gate-usdt-2023.gz", 0),
+        ("width/kucoin-spot-2021.gz", 0),
+    ],
+)
+def test_real_quotes_agree_with_their_books_and_a_planted_loss_does_not(recorded_data, tmp_path, name, planted):
+    if not (recorded_data / name).is_file():
+        pytest.skip(f"no recording at {recorded_data / name}")
+    lake = ArchiveLake(tmp_path)
+    import_files(ImportRequest([recorded_data / name], None), lake.settings.tables())
+    tickers = list(lake.tables.snapshot(QUOTE).summarized_runs(None, ALL_TIME))
+    quotes, books = (lake.tables.snapshot(kind).read_many(tickers, ALL_TIME) for kind in (QUOTE, BOOK))
+    assert len(quotes) > 50
+    assert LostQuoteFinder().add(quotes, books) == {}
+    chance = random.Random(1)
+    times = quotes["time_ns"].to_numpy()
+    found = 0
+    for _ in range(planted):
+        start_ns = int(times[chance.randrange(2_000, len(times) - 2_000)])
+        near = quotes.filter(abs(times - start_ns) < 10 * S)
+        own = near["time_ns"].to_numpy()
+        kept = near.filter((own < start_ns) | (own >= start_ns + S // 2))
+        kept = kept.set_column(kept.schema.get_field_index("number"), "number", [np.arange(len(kept))])
+        updates = books.filter(abs(books["time_ns"].to_numpy() - start_ns) < 5 * S)
+        found += bool(LostQuoteFinder().add(kept, updates))
+    assert found >= 0.99 * planted
