@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from ingestors.feeds.engine.commands import FeedPhase
 from relay.protocol.topics import feed_name, split_feed
 from tests.simulation.scheduler import SECOND, START
 
@@ -55,7 +56,7 @@ class DeliveryAudit:
             and self._waits_after_loss(attempt, socket, ticker, content[0])
         ):
             return
-        if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker):
+        if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker, content):
             return
         number = content[2] if socket.kind == "tick" else content[0]
         self._deliveries.append(Delivery(feed, number, now, socket.process))
@@ -105,8 +106,11 @@ class DeliveryAudit:
         return any(start - _UNFLUSHED <= delivery.read_ns <= end for start, end in self._world.faults.without_room)
 
 
-def _can_store(attempt, socket, ticker):
+def _can_store(attempt, socket, ticker, content):
     """A delta means nothing without a book, and an ended subscription's last messages have no place in any run."""
-    if socket.kind == "book" and attempt.feed.is_interrupted:
+    if socket.kind == "book" and attempt.feed.phase in (FeedPhase.CONNECTING, FeedPhase.DOWN):
+        return False
+    if socket.kind == "book" and content[0] <= attempt.feed._journal.sequence:
+        # A snapshot from REST has overtaken the delta, and contains it.
         return False
     return socket.number in attempt.market.connections._plan.connection_numbers(ticker)

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, with_unit
+from ingestors.feeds.engine.hole_before_run import whole_from_ns
 from ingestors.feeds.engine.page_records import page_record
 from ingestors.feeds.engine.values import LiveTrade
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
@@ -154,15 +155,16 @@ class _PageWalk:
         end_ns = within.end_ns
         while True:
             # The oldest trade may share its instant with trades of the next page.
-            whole_from_ns = (trades[0].time_ns // self._source.step_ns + 1) * self._source.step_ns
-            start_ns = max(within.start_ns, whole_from_ns)
+            step_end_ns = (trades[0].time_ns // self._source.step_ns + 1) * self._source.step_ns
+            start_ns = max(within.start_ns, step_end_ns)
             if start_ns < end_ns:
                 await self._emit(trades, Range(start_ns, end_ns))
                 end_ns = start_ns
             if end_ns == within.start_ns:
                 return None
-            trades = [trade for trade in trades if trade.time_ns < whole_from_ns]
-            if not (older := await _older(self._page, trades, whole_from_ns)):
+            trades = [trade for trade in trades if trade.time_ns < step_end_ns]
+            if not (older := await _older(self._page, trades, step_end_ns)):
+                await self._emit_oldest(trades, Range(within.start_ns, end_ns))
                 return self._lack(f"{name}'s pages of trades reach back only to {format_ns(trades[0].time_ns)}")
             trades = [*older, *trades]
 
@@ -195,6 +197,14 @@ class _PageWalk:
         record = page_record([trade for trade in trades if within.start_ns <= trade.time_ns < within.end_ns])
         record.spans.add(start=within.start_ns, end=within.end_ns)
         await self._task.emit(with_unit(record, self._task.listing))
+
+    async def _emit_oldest(self, trades: Page, within: Range) -> None:
+        """Emit the last page's rest, such as a listing's first trades. Its oldest instant may be partial."""
+        start_ns = min(within.end_ns, max(within.start_ns, whole_from_ns(trades)))
+        if start_ns < within.end_ns:
+            await self._emit(trades, Range(start_ns, within.end_ns))
+        if oldest := [trade for trade in trades if within.start_ns <= trade.time_ns < start_ns]:
+            await self._task.emit(with_unit(page_record(oldest), self._task.listing))
 
     def _lack(self, text: str) -> Lack:
         return Lack(ErrorCode.NO_DATA, "; ".join(filter(None, (text, self._source.advice))))

@@ -85,6 +85,11 @@ class LocalNumbering:
         return bool(self._held)
 
     @property
+    def held(self) -> Sequence[LiveTrade]:
+        """The live trades that wait, oldest first."""
+        return self._held
+
+    @property
     def last_ids(self) -> list[str]:
         """The exchange's ids of the most recent trades, for a successor. The highest-numbered trade is last."""
         if self._last is None:

@@ -69,7 +69,9 @@ class FeedBuilder:
                 parts = self._trade_feed_arguments(
                     listing, records, start, replace(self._rules, fill_trades_max=0, hold_ns=0)
                 )
-                return NumberedTradeFeed(ordering, numbering, lane=lane, lease_end_ns=lease_end_ns, **parts)
+                return NumberedTradeFeed(
+                    ordering, numbering, is_resumed=request.attempt > 1, lane=lane, lease_end_ns=lease_end_ns, **parts
+                )
             case ConsecutiveIds():
                 rules = replace(
                     self._rules,

@@ -31,7 +31,7 @@ from ingestors.feeds.kinds.recent_trades import RecentTradeFetcher
 from ingestors.feeds.kinds.recovered_trades import RecoveredTradeLog
 from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.lanes import Lane
-from relay.model.periods import MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from relay.model.periods import DAY_NS, MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.protocol.v1.work_pb2 import FeedCut
 
@@ -53,9 +53,14 @@ class NumberedTradeFeed(TradeFeed):
 
     The next attempt gives the same trades other numbers, so nothing is published once this one has ended. Trades that
     cannot be numbered go to the tables without being published.
+
+    Args:
+        is_resumed: an earlier attempt has served the feed, even if that has seen no trade.
     """
 
-    def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:
+    def __init__(
+        self, ordering: LocalNumbers, numbering: LocalNumbering, *, is_resumed: bool = False, **arguments: Any
+    ) -> None:
         super().__init__(filler=None, **arguments)
         self._numbering = numbering
         self._recent = RecentTradeFetcher(
@@ -69,6 +74,10 @@ class NumberedTradeFeed(TradeFeed):
         self._is_unconfirmed = False
         """REST alone has ended an interruption. It may lag, so the next live trade is compared with another page."""
         self._doubts = DoubtedTimes()
+        self._began_ns = self._shared.wall_ns() - _FIRST_SNAPSHOT_NS * is_resumed
+        self._was_interrupted = is_resumed
+        self._is_unchecked = is_resumed
+        """No page has come since an interruption. The engine has no gap for that until it has had a trade."""
         self._expect_run()
 
     @property
@@ -107,6 +116,10 @@ class NumberedTradeFeed(TradeFeed):
     def stop(self) -> None:
         self._log_recovered(self._doubts.take_answers(None))
         self._recent.cancel()
+        # No page will tell how the held trades continue the run, so they go to the tables without numbers.
+        before_next_run = HoleBeforeRun(self._engine.times_ns[0])
+        for part in (*self._numbering.take_set_aside(), self._numbering.held):
+            self._log_recovered(before_next_run.recover(part, self._numbering.has_seen))
         self._holes.clear()
         super().stop()
 
@@ -203,7 +216,7 @@ class NumberedTradeFeed(TradeFeed):
 
     def _resume_without_live_trade(self, page: Sequence[LiveTrade]) -> Sequence[LiveTrade]:
         """End the interruption before a run by a page that reaches the subscription. Return the numbered trades."""
-        known_ns, _ = self._engine.times_ns
+        known_ns = self._engine.times_ns[0] or (self._began_ns if self._was_interrupted else 0)
         if not page or not known_ns or not self._is_writing():
             return ()
         if page[-1].time_ns + time_step_ns(page[-1]) <= known_ns:
@@ -237,6 +250,8 @@ class NumberedTradeFeed(TradeFeed):
         self._recent.cancel()
         self._snapshot = ()
         self._is_unconfirmed = False
+        self._was_interrupted = True
+        self._is_unchecked = True
         if self._numbering.is_holding:
             self._restart_numbering()
         self._numbering.interrupt()
@@ -253,7 +268,10 @@ class NumberedTradeFeed(TradeFeed):
         if self._doubts.needs_page:
             return Need.POLL
         # A quiet market's trades stay in reach, so it yields to the markets that hold live ones.
-        return Need.FETCH if is_up and self._engine.open_gaps and self._recent.tries < _QUIET_FETCHES_MAX else None
+        return Need.FETCH if is_up and self._has_gap() and self._recent.tries < _QUIET_FETCHES_MAX else None
+
+    def _has_gap(self) -> bool:
+        return self._engine.open_gaps > 0 or (self._is_unchecked and self._engine.last_number is None)
 
     def _needs_older(self, page: Sequence[LiveTrade]) -> bool:
         """Return whether a page has the first held trade's time, but not yet that of the last numbered one."""
@@ -293,7 +311,8 @@ class NumberedTradeFeed(TradeFeed):
 
     def _on_page(self, page: Sequence[LiveTrade]) -> None:
         numbering = self._numbering
-        is_quiet = not numbering.is_holding and self._engine.state is FeedPhase.UP and self._engine.open_gaps > 0
+        is_quiet = not numbering.is_holding and self._engine.state is FeedPhase.UP and self._has_gap()
+        self._is_unchecked = False
         if numbering.is_interrupted and (numbering.is_holding or is_quiet):
             bridge = self._try_cover_interruption(page)
             may_page = self._recent.can_page and not numbering.reaches_held_trades(page)
@@ -340,6 +359,8 @@ class NumberedTradeFeed(TradeFeed):
             return
         if known_ns := known_ns or self._engine.times_ns[0]:
             self._holes.append(HoleBeforeRun(known_ns))
+        elif self._was_interrupted:
+            self._holes.append(HoleBeforeRun(self._began_ns - DAY_NS))
         else:
             self._holes.append(HoleBeforeRun(self._shared.wall_ns() - _FIRST_SNAPSHOT_NS, is_fetched=False))
 

@@ -71,7 +71,7 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     uncommitted.free = uncommitted.free or RunNumberAllocator(stored, first.ticker, batch.table.number)
     deleted = _deleted_after_fetch(batch)
     spans = [span for record in batch.records for span in record.spans]
-    claims = (Range(span.start, span.end) for span in spans if not span.HasField("first_number"))
+    claims = list(union(Range(span.start, span.end) for span in spans if not span.HasField("first_number")))
     claimed = subtract_all(claims, [*uncommitted.claimed, *deleted])
     unproved: list[Range] = []
     if first.kind == BOOK.name:
@@ -83,7 +83,9 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
         offered = subtract_all(_time_of(batch.rows), [*uncommitted.claimed, *deleted])
         rows = _lacking_trades(batch.rows, offered, stored, uncommitted, source=API, is_beside_feed=True)
     else:
-        rows = _lacking_trades(batch.rows, claimed, stored, uncommitted, source=first.source)
+        instants = _instants_outside(batch.rows, claims) if first.source == API else []
+        offered = [*claimed, *subtract_all(instants, [*uncommitted.claimed, *deleted])]
+        rows = _lacking_trades(batch.rows, offered, stored, uncommitted, source=first.source)
     uncommitted.claimed += subtract_all(claimed, unproved)
     return _deduplicate_with_spans(batch, rows, [*deleted, *unproved])
 
@@ -124,6 +126,12 @@ def _time_of(rows: pa.Table) -> list[Range]:
         return []
     times = pc.min_max(rows["time_ns"]).as_py()
     return [Range(times["min"], times["max"] + 1)]
+
+
+def _instants_outside(rows: pa.Table, claims: Sequence[Range]) -> list[Range]:
+    """Return the instants of trades whose time is not complete. Each becomes a run of its own, which proves nothing."""
+    times = rows["time_ns"].filter(range_indices(claims, rows["time_ns"]) < 0)
+    return [Range(time_ns, time_ns + 1) for time_ns in np.unique(times.to_numpy()).tolist()]
 
 
 def _renumber_to_stored_series(batch: FetchBatch) -> pa.Table:

@@ -7,6 +7,7 @@ import pytest
 
 from ingestors.exchanges.declared.declaration import DeclaredTrades
 from ingestors.exchanges.registry import definition_of, segment_of
+from ingestors.simulation.markets.market import ModelledMarket
 from ingestors.simulation.stand_in import stand_ins
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
@@ -87,6 +88,26 @@ def test_the_holes_of_a_recording_close_and_no_trade_is_doubled(lake, tmp_path, 
     stored = lake.tables.read_records(TICK, [ticker], within=SPAN)
     assert sorted(stored["exchange_trade_id"].to_pylist()) == sorted(true["exchange_trade_id"].to_pylist())
     assert lake.missing(ticker, "tick", SPAN) == []
+
+
+@pytest.mark.parametrize("ticker", [BITGET, "BTC/USD:USD.KRAKENFUTURES"])
+def test_the_oldest_trades_that_are_served_are_stored_once_although_their_instant_stays_missing(
+    lake, ticker, monkeypatch
+):
+    trades = ModelledMarket.trades
+
+    def since_listing(market, start, end):
+        listed = market.position_at(SPAN.start_ns + 600 * S)
+        return trades(market, max(start, listed), max(end, listed))
+
+    monkeypatch.setattr(ModelledMarket, "trades", since_listing)
+    lake.fetch_missing(ticker, "tick", SPAN)
+    lake.fetch_missing(ticker, "tick", SPAN)
+    true = true_trades(lake, ticker)
+    assert lake.stored_trades(ticker) == true
+    [missing] = lake.missing(ticker, "tick", SPAN)
+    assert missing.start_ns == SPAN.start_ns
+    assert true[0][0] < missing.end_ns <= true[0][0] + S
 
 
 def test_whole_seconds_match_stored_neighbors_that_have_no_ids(lake, tmp_path):

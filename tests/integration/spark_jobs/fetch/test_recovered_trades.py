@@ -230,6 +230,27 @@ def test_a_quiet_market_is_complete_again_without_its_next_trade(lake, is_killed
     assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
 
 
+@pytest.mark.parametrize(("snapshot", "step_ns"), [(0, MS), (0, S), (50, MS)])
+@pytest.mark.parametrize("is_killed", [True, False], ids=["kill", "cut"])
+def test_a_market_whose_first_trades_fall_into_an_outage_has_them(lake, is_killed, snapshot, step_ns):
+    world = World(lake, snapshot=snapshot, step_ns=step_ns)
+    world.trade()
+    world.run(120)
+    world.start()
+    world.run(30)
+    assert world.requests == 0
+    world.kill() if is_killed else world.cut()
+    for _ in range(3):
+        world.run(2)
+        world.trade(2)
+    world.start() if is_killed else world.connect()
+    world.run(30)
+    world.store()
+    assert world.stored_ids() == world.true_ids()
+    assert lake.missing(TICKER, "tick", Range(world.trades[0].time_ns + S, world.now_ns - 10 * S)) == []
+    assert world.requests <= 2
+
+
 @pytest.mark.parametrize("is_killed", [True, False], ids=["kill", "cut"])
 def test_a_trade_that_a_lagging_page_has_hidden_comes_with_the_next_one(lake, is_killed):
     world = recording(lake)
@@ -287,6 +308,19 @@ def test_a_second_snapshot_during_a_repair_hides_no_trade_before_it(lake, is_res
     assert world.stored_ids() == sorted(world.delivered)
     assert world.lost_in_complete_time() == []
     assert is_rest_down or world.missing() == []
+
+
+def test_held_trades_are_stored_when_the_feed_is_stopped(lake):
+    world = recording(lake)
+    world.cut()
+    world.is_rest_down = True
+    world.run(2, per_step=1)
+    world.connect()
+    world.run(2, per_step=2)
+    world.feed.stop()
+    world.store()
+    assert world.stored_ids() == sorted(world.delivered) != world.true_ids()
+    assert world.lost_in_complete_time() == []
 
 
 def test_an_outage_is_filled_when_rest_returns_after_the_stream(lake):

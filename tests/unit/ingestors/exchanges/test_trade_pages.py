@@ -81,7 +81,7 @@ class Exchange:
 
         lack = asyncio.run(run())
         self.records = records
-        for record in records:
+        for record in (one for one in records if one.spans):
             [span] = record.spans
             inside = [one for one in self.trades if span.start <= one.time_ns < span.end]
             assert list(record.exchange_ids) == [one.native_id for one in inside]
@@ -139,6 +139,15 @@ def test_the_time_before_the_oldest_trade_that_is_served_stays_missing():
     lack, proved = Exchange(trades_at(range(START, START + 100 * S, S))).fetch(Range(START - 50 * S, START + 50 * S))
     assert proved == [Range(START + S, START + 50 * S)]
     assert lack.text == "TEST's pages of trades reach back only to 2026-09-21T14:13:20Z; use its downloads"
+
+
+def test_the_first_trades_of_a_listing_are_kept_and_only_their_first_instant_is_not_proved():
+    first_ns = START + 100 * MS
+    trades = trades_at([first_ns, first_ns, first_ns + MS, first_ns + 5 * MS, START + 3 * S, START + 60 * S])
+    exchange = Exchange(trades)
+    _, proved = exchange.fetch(Range(START - 50 * S, START + 50 * S))
+    assert proved == [Range(first_ns + MS, START + 50 * S)]
+    assert sorted(one for record in exchange.records for one in record.exchange_ids) == list("01234")
 
 
 def test_time_that_the_exchange_does_not_keep_is_not_asked_for():
