@@ -110,11 +110,6 @@ class LocalNumbers(NamedTuple):
     has_composite_ids: bool = False
     older: Callable[[Listing, Sequence[LiveTrade]], Awaitable[Sequence[LiveTrade]]] | None = None
 
-    async def newest(self, listing: Listing) -> int | None:
-        """Return the newest trade's time in microseconds, which is used to detect a silent channel."""
-        trades = await self.recent(listing)
-        return trades[-1].number if trades else None
-
 
 class ShallowSnapshots(NamedTuple):
     """Cheap snapshots with few levels, which quiet books use while many books are waiting for a snapshot.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from urllib.parse import urlsplit
 
@@ -36,6 +36,8 @@ from ingestors.feeds.engine.values import (
     BadMessage,
     BookChange,
     Disconnected,
+    LiveTrade,
+    PolledTrades,
     Refused,
     RequestRejected,
     SocketEvent,
@@ -51,8 +53,8 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["EventConsumer", "FetchLatestId", "LiveConnections", "ReachedId"]
 
-FetchLatestId = Callable[[Listing], Awaitable[int | None]]
-"""Returns the id of a market's newest trade as REST reports it; raises ``ExchangeError``."""
+FetchLatestId = Callable[[Listing], Awaitable[int | Sequence[LiveTrade] | None]]
+"""Returns the id of a market's newest trade as REST reports it, or its recent trades; raises ``ExchangeError``."""
 
 _LOG = structlog.get_logger(__name__)
 _TIMER_NS = 50_000_000
@@ -563,10 +565,13 @@ class LiveConnections:
             listing = self._to_poll.pop(ticker).listing
             self._counters.add(f"{self._prefix}.polls")
             try:
-                number = await fetch_latest(listing)
+                found = await fetch_latest(listing)
             except (RelayError, LookupError, TypeError):
                 self._counters.add(f"{self._prefix}.polls.failed")
                 self._plan.on_poll_failed(ticker)
             else:
+                if isinstance(found, Sequence):
+                    self._execute([PolledTrades(ticker, found)])
+                    found = found[-1].number if found else None
                 reached = self._reached.get(ticker)
-                self._plan.on_poll(ticker, number, self._clock.monotonic_ns(), reached() if reached else None)
+                self._plan.on_poll(ticker, found, self._clock.monotonic_ns(), reached() if reached else None)

@@ -144,7 +144,7 @@ def open_live(
         counters=counters,
         jitter=jitter,
         deliver=deliver,
-        fetch_latest=ids.filler.newest if ids else local.newest if local else None,
+        fetch_latest=ids.filler.newest if ids else local.recent if local else None,
         rules=replace(rules, has_local_numbers=local is not None, has_books=kind == BOOK.name),
         bounds=bounds,
         headers=parts.headers,

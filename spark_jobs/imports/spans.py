@@ -10,6 +10,7 @@ from typing import Any
 from relay.model.evidence import COUNTED_NUMBERS, Span
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.ranges import Range, subtract_all
 from relay.tables.store.pending import ADDED, REPLACED
 from relay.tables.store.spans import imported_span
@@ -59,9 +60,21 @@ def _trade_spans(
             # The numbers do not continue those of a feed, so only a span proves the time between their runs.
             spans.append((first, Span(first.whole.start_ns, last.whole.end_ns)))
     else:
-        spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
+        spans = [(file, _stated_span(file, files)) for file in files if is_complete]
         spans += [(file, Span(one.start_ns, one.end_ns)) for file in files for one in file.proved]
     return spans
+
+
+def _stated_span(file: FileReport, files: Sequence[FileReport]) -> Span:
+    """Return the time of a file that the user calls complete.
+
+    With times in whole seconds it may begin within its first second, unless that is a day's first or another file ends
+    in it.
+    """
+    has_whole_seconds = not file.first_ns % SECOND_NS and not file.last_ns % SECOND_NS and file.first_ns < file.last_ns
+    is_first_whole = not file.first_ns % DAY_NS or any(one.last_ns == file.first_ns for one in files)
+    skipped_ns = SECOND_NS if has_whole_seconds and not is_first_whole else 0
+    return Span(file.first_ns + skipped_ns, file.last_ns + 1)
 
 
 def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:

@@ -159,7 +159,7 @@ async def _record(api):
         first = last[0].trade_id + 1 - len(session_trades)
         if is_local:
             filled = [fields(ticker, trade) for trade in await side.ordering.recent(market)]
-            newest = await side.ordering.newest(market)
+            newest = (await side.ordering.recent(market))[-1].number
         else:
             pages = side.ordering.filler.fill(market, first=first, last=last[0].trade_id, after_time_ns=0)
             filled = [fields(ticker, trade) async for page in pages for trade in page]

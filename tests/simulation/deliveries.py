@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from ingestors.feeds.engine.commands import FeedPhase
 from relay.protocol.topics import feed_name, split_feed
 from tests.simulation.scheduler import SECOND, START
 
@@ -108,7 +107,7 @@ class DeliveryAudit:
 
 def _can_store(attempt, socket, ticker, content):
     """A delta means nothing without a book, and an ended subscription's last messages have no place in any run."""
-    if socket.kind == "book" and attempt.feed.phase in (FeedPhase.CONNECTING, FeedPhase.DOWN):
+    if socket.kind == "book" and attempt.feed.is_interrupted:
         return False
     if socket.kind == "book" and content[0] <= attempt.feed._journal.sequence:
         # A snapshot from REST has overtaken the delta, and contains it.

@@ -37,7 +37,7 @@ class Faults:
         self._world = world
         self._random = world.random
         self._chosen = []
-        self._active = set()
+        self._active = {}
         self._end = 0
 
     def choose_some(self):
@@ -59,12 +59,12 @@ class Faults:
         detail = next(fault, None)
         if detail is None:
             return
-        self._active.add(name)
+        self._active[name] = scheduler.now
         self.history.append(f"{(scheduler.now - START) / SECOND:8.1f} s: {name} {detail} for {duration / SECOND:.1f} s")
         scheduler.at(self._end, self._undo, name, fault)
 
     def _undo(self, name, fault):
-        self._active.remove(name)
+        del self._active[name]
         next(fault, None)
 
     def _exchange(self):
@@ -255,7 +255,9 @@ class Faults:
     def refused_topic(self):
         topic = KINDS[self._random.choice(RECORDED_KINDS)].log_topic
         self._world.log.refused.add(topic)
-        self.without_room.append((self._world.scheduler.now, self._end))
+        # Records that wait in a spill are refused too.
+        spilling = [self._active[name] for name in ("missing_topic", "log_outage") if name in self._active]
+        self.without_room.append((min([self._world.scheduler.now, *spilling]), self._end))
         yield topic
         self._world.log.refused.remove(topic)
 

@@ -398,7 +398,7 @@ class Ingestor:
     def _live_market(self, exchange, kind, sink):
         if kind == "tick":
             ordering = ConsecutiveIds(exchange) if exchange.has_ids else LocalNumbers(exchange.recent)
-            newest = exchange.newest if exchange.has_ids else ordering.newest
+            newest = exchange.newest if exchange.has_ids else ordering.recent
         else:
             ordering = Rising if kind == "quote" else BookSync(exchange.snapshot if exchange.has_ids else None)
             newest = None

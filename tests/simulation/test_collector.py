@@ -12,7 +12,7 @@ from tests.simulation.subscriber import Subscriber
 from tests.simulation.world import RECOVERY, World
 from tests.support.seeds import new_seeds
 
-SEEDS = (1, 2, 3, 4, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (5, 6, 35, 40)))
+SEEDS = (1, 2, 3, 4, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (5, 6, 39, 40)))
 """The first four have each combination of lanes and of quotes with a time."""
 
 

@@ -27,6 +27,7 @@ __all__ = [
     "BID_AMOUNT",
     "BID_PRICE",
     "CHECKSUM",
+    "COUNTED_TRADE_ID",
     "COUNTER",
     "ERROR_CODE",
     "ERROR_TEXT",
@@ -205,6 +206,10 @@ TRADE_NUMBER = MessageField("trade_number", json_type=int)
 """A trade id that counts up by one in each market."""
 TRADE_ID = MessageField("trade_id", str, json_type=str | int)
 """Any other trade id."""
+COUNTED_TRADE_ID = MessageField(
+    "trade_id sequence previous", lambda one: (str(one), int(one), int(one) - 1), lambda one, *_: one, str | int
+)
+"""A ``TRADE_ID`` that counts up by one in a market that has local numbers, so that it shows skipped trades."""
 IS_BLOCK = MessageField("is_block", json_type=bool)
 IS_WANTED = MessageField("is_wanted", json_type=bool)
 """If it is false, the row is skipped."""

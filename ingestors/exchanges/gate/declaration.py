@@ -175,6 +175,7 @@ _CONTRACTS = "/api/v4/futures/usdt"
 _FILL = {"contract": "$symbol", "price": f.PRICE, "size": _SIGNED_SIZE}
 # An internal trade is the takeover of a liquidated position. Like a block trade, it is in neither book nor candles.
 _TRADE = {**_FILL, "id": f.TRADE_ID.unquoted, "create_time": Unread(), "is_internal": f.IS_BLOCK.optional}
+_LIVE_TRADE = {**_TRADE, "id": f.COUNTED_TRADE_ID.unquoted, "create_time_ms": f.TIME_MS}
 _TRADES_URL = f"{_CONTRACTS}/trades?contract=$symbol&limit=1000"
 _REST_TRADES = [{**_TRADE, "create_time_ms": _ANY_TIME}]
 _PRICES = {
@@ -207,7 +208,7 @@ LINEAR = DeclaredSegment(
     [
         DeclaredTrades(
             _LINEAR_SOCKET,
-            DeclaredChannel("futures.trades", _update([{**_TRADE, "create_time_ms": f.TIME_MS}])),
+            DeclaredChannel("futures.trades", _update([_LIVE_TRADE])),
             recent=RestCall(_TRADES_URL, _REST_TRADES, rows_max=1_000),
             past=PastTradesCall(
                 f"{_TRADES_URL}&to=$until_s", _REST_TRADES, rows_max=1_000, cursor="offset=$offset", advice=_DOWNLOADS

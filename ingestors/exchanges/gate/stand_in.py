@@ -39,6 +39,10 @@ class _GateRest(DeclaredRest):
     def symbol_of(cls, listing: SimulatedListing) -> str:
         return f"{listing.base}_{listing.quote}"
 
+    @staticmethod
+    def trade_id(listing: SimulatedListing, number: int) -> str:
+        return str(number) if listing.settle else DeclaredRest.trade_id(listing, number)
+
     def own_routes(self) -> Mapping[str, Handler]:
         return {
             "/api/v4/spot/time": lambda call: json_answer({"server_time": call.now_ns // MILLISECOND_NS}),

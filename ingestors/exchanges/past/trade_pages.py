@@ -17,9 +17,10 @@ from ingestors.feeds.engine.hole_before_run import whole_from_ns
 from ingestors.feeds.engine.page_records import page_record
 from ingestors.feeds.engine.values import LiveTrade
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, intersect, subtract_all, union
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
+from relay.protocol.v1.market_pb2 import PastRows
 
 __all__ = ["Page", "PageCursor", "TradePages"]
 
@@ -80,7 +81,7 @@ class TradePages:
         if ranges[0].start_ns < oldest_ns:
             text = f"{name}'s API serves no trades from before {format_ns(oldest_ns)}"
             lacks.append(Lack(ErrorCode.BEFORE_LISTING, "; ".join(filter(None, (text, self.advice)))))
-        walk = _PageWalk(self, task, Range(oldest_ns, now_ns))
+        walk = _PageWalk(self, task, Range(oldest_ns, now_ns), subtract_all(served, ranges))
         cost = f"trades from {name}'s API, which does not tell their number beforehand"
         return PastPlan(served, 0, cost, partial(walk.run, served, lacks))
 
@@ -132,9 +133,11 @@ class _PageWalk:
 
     Args:
         kept: the time that a request may name.
+        margins: the time that is fetched only to overlap stored trades.
     """
 
-    def __init__(self, source: TradePages, task: PastTask, kept: Range) -> None:
+    def __init__(self, source: TradePages, task: PastTask, kept: Range, margins: Sequence[Range]) -> None:
+        self._margins = margins
         self._source = source
         self._task = task
         self._kept = kept
@@ -153,6 +156,7 @@ class _PageWalk:
         if not trades:
             return self._lack(f"{name} has sent no trade from around {format_ns(within.end_ns)}")
         end_ns = within.end_ns
+        lack = None
         while True:
             # The oldest trade may share its instant with trades of the next page.
             step_end_ns = (trades[0].time_ns // self._source.step_ns + 1) * self._source.step_ns
@@ -160,13 +164,29 @@ class _PageWalk:
             if start_ns < end_ns:
                 await self._emit(trades, Range(start_ns, end_ns))
                 end_ns = start_ns
-            if end_ns == within.start_ns:
-                return None
+            if end_ns <= within.start_ns:
+                return lack
             trades = [trade for trade in trades if trade.time_ns < step_end_ns]
-            if not (older := await _older(self._page, trades, step_end_ns)):
-                await self._emit_oldest(trades, Range(within.start_ns, end_ns))
-                return self._lack(f"{name}'s pages of trades reach back only to {format_ns(trades[0].time_ns)}")
-            trades = [*older, *trades]
+            if older := await _older(self._page, trades, step_end_ns):
+                trades = [*older, *trades]
+                continue
+            await self._emit_oldest(trades, Range(within.start_ns, end_ns))
+            stuck = format_ns(trades[0].time_ns)
+            if not (trades := await self._page_below(step_end_ns - self._source.step_ns)):
+                return self._lack(f"{name}'s pages of trades reach back only to {stuck}")
+            # A new chain of pages begins. Its newest instant may be partial, like the oldest one.
+            lack = lack or self._lack(f"{name}'s pages lack some of the trades of {stuck}, which are too many for one")
+            end_ns = trades[-1].time_ns
+            await self._emit_unproved([trade for trade in trades if within.start_ns <= trade.time_ns == end_ns])
+
+    async def _page_below(self, time_ns: int) -> Page:
+        """Return a page of trades before a time, whether or not a request includes its end."""
+        for until_ns in (time_ns, time_ns - self._source.step_ns):
+            if until_ns > self._kept.start_ns:
+                page = await self._page(until_ns)
+                if below := [trade for trade in page if trade.time_ns < time_ns]:
+                    return below
+        return ()
 
     async def _page_beyond(self, end_ns: int) -> Page:
         """Return a page that has a trade at or after a time, or the market's newest trades; nothing without either."""
@@ -196,15 +216,23 @@ class _PageWalk:
     async def _emit(self, trades: Page, within: Range) -> None:
         record = page_record([trade for trade in trades if within.start_ns <= trade.time_ns < within.end_ns])
         record.spans.add(start=within.start_ns, end=within.end_ns)
-        await self._task.emit(with_unit(record, self._task.listing))
+        await self._emit_record(record, within)
 
     async def _emit_oldest(self, trades: Page, within: Range) -> None:
         """Emit the last page's rest, such as a listing's first trades. Its oldest instant may be partial."""
         start_ns = min(within.end_ns, max(within.start_ns, whole_from_ns(trades)))
         if start_ns < within.end_ns:
             await self._emit(trades, Range(start_ns, within.end_ns))
-        if oldest := [trade for trade in trades if within.start_ns <= trade.time_ns < start_ns]:
-            await self._task.emit(with_unit(page_record(oldest), self._task.listing))
+        await self._emit_unproved([trade for trade in trades if within.start_ns <= trade.time_ns < start_ns])
+
+    async def _emit_unproved(self, trades: Page) -> None:
+        if trades:
+            await self._emit_record(page_record(trades), Range(trades[0].time_ns, trades[-1].time_ns + 1))
+
+    async def _emit_record(self, record: PastRows, within: Range) -> None:
+        for margin in intersect(within, self._margins):
+            record.margins.add(start=margin.start_ns, end=margin.end_ns)
+        await self._task.emit(with_unit(record, self._task.listing))
 
     def _lack(self, text: str) -> Lack:
         return Lack(ErrorCode.NO_DATA, "; ".join(filter(None, (text, self._source.advice))))

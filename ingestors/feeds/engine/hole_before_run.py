@@ -16,7 +16,7 @@ from relay.model.periods import MILLISECOND_NS, SECOND_NS, align_down_ns
 __all__ = ["HoleBeforeRun", "RecoveredTrades", "time_step_ns", "whole_from_ns"]
 
 _TRADES_MAX = 10_000
-"""More would not fit into one log record."""
+"""So many fit into one log record."""
 _FETCHES_MAX = 12
 
 
@@ -101,11 +101,12 @@ class HoleBeforeRun:
         start_ns = align_down_ns(self.from_ns, 1)
         wanted = [one for one in trades if one.time_ns >= start_ns]
         start_ns = max(start_ns, whole_from_ns(page))
-        if len(wanted) > _TRADES_MAX:
-            wanted = wanted[-_TRADES_MAX:]
-            start_ns = whole_from_ns(wanted)
-        spans = [Span(start_ns, until_ns), *more] if start_ns < until_ns else []
         # The oldest instant goes alone, or the consecutive numbers of the stored trades would prove its time too.
-        oldest = RecoveredTrades([one for one in wanted if one.time_ns < start_ns], ())
-        others = RecoveredTrades([one for one in wanted if one.time_ns >= start_ns], spans)
-        return [part for part in (oldest, others) if part.trades or part.spans]
+        parts = [RecoveredTrades([one for one in wanted if one.time_ns < start_ns], ())]
+        wanted = [one for one in wanted if one.time_ns >= start_ns]
+        while len(wanted) > _TRADES_MAX and start_ns < (end_ns := wanted[_TRADES_MAX].time_ns):
+            parts.append(RecoveredTrades([one for one in wanted if one.time_ns < end_ns], [Span(start_ns, end_ns)]))
+            wanted = [one for one in wanted if one.time_ns >= end_ns]
+            start_ns = end_ns
+        parts.append(RecoveredTrades(wanted, [Span(start_ns, until_ns), *more] if start_ns < until_ns else []))
+        return [part for part in parts if part.trades or part.spans]

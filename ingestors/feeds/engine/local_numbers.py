@@ -171,6 +171,12 @@ class LocalNumbering:
             self._held = new
         return []
 
+    def set_aside(self, page: Sequence[LiveTrade]) -> None:
+        """Keep a page's new trades in case the run ends without them, since a later page may not reach them."""
+        last = self._last
+        if new := [one for one in page if last and one.time_ns >= last.time_ns and one.native_id not in self._seen]:
+            self._set_aside.append(new)
+
     def take_set_aside(self) -> list[Sequence[LiveTrade]]:
         """Return the trades that came during the interruption but cannot begin the next run, each part unbroken."""
         parts = [part for part in self._set_aside if part]

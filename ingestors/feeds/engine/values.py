@@ -25,6 +25,7 @@ __all__ = [
     "LiveTrade",
     "LostCause",
     "Messages",
+    "PolledTrades",
     "Refused",
     "Replaced",
     "RequestRejected",
@@ -144,6 +145,14 @@ class LatestTrade:
 
 
 @dataclass(frozen=True, slots=True)
+class PolledTrades:
+    """The recent trades that REST has returned for a silent market, without a gap between them and oldest first."""
+
+    ticker: str
+    trades: Sequence[LiveTrade]
+
+
+@dataclass(frozen=True, slots=True)
 class Subscribed:
     """The exchange confirmed the subscription of a ticker."""
 
@@ -245,7 +254,7 @@ class Replaced:
 
 
 _LinkEvent = Connected | ConnectionAssigned | Replaced | Disconnected | Stalled
-SocketEvent = Trades | BookChange | Messages | LatestTrade | Refused | BadMessage | _LinkEvent
+SocketEvent = Trades | BookChange | Messages | LatestTrade | PolledTrades | Refused | BadMessage | _LinkEvent
 """Events for a ticker's feed."""
 
 

@@ -21,6 +21,7 @@ from ingestors.feeds.engine.values import (
     LatestTrade,
     LiveTrade,
     LostCause,
+    PolledTrades,
     Replaced,
     SocketEvent,
     Stalled,
@@ -177,6 +178,8 @@ class NumberedTradeFeed(TradeFeed):
         with self.gate.closed():
             if isinstance(event, Trades):
                 self._number_trades(event)
+            elif isinstance(event, PolledTrades):
+                self._numbering.set_aside(event.trades)
             else:
                 self._on_connection_event(event)
         self._wake()
@@ -195,7 +198,7 @@ class NumberedTradeFeed(TradeFeed):
         if numbering.is_holding and not was_holding:
             self._held_ns = self._shared.monotonic_ns()
             self._recent.schedule(0)
-            self._recent.take_pages()
+            self._set_pages_aside()
         elif was_holding and not numbering.is_holding:
             self._recent.cancel()
 
@@ -288,10 +291,14 @@ class NumberedTradeFeed(TradeFeed):
         if self._doubts.needs_page:
             self._decide_doubts(page)
         if not self._numbering.is_holding:
-            self._recent.take_pages()
+            self._set_pages_aside()
         for hole in self._holes:
             hole.on_fetch_ended()
         self._wake()
+
+    def _set_pages_aside(self) -> None:
+        for page in self._recent.take_pages():
+            self._numbering.set_aside(page)
 
     def _decide_doubts(self, page: Sequence[LiveTrade]) -> None:
         """End the run, unless a page shows that nothing was lost.

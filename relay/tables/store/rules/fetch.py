@@ -13,7 +13,8 @@ from relay.model.books.fill import in_memory_page_reader
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, RECEIPT_LAG_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
-from relay.model.ranges import Range, subtract_all, union
+from relay.model.periods import SECOND_NS, align_down_ns
+from relay.model.ranges import Range, common, subtract_all, union
 from relay.model.sources import API, FEED
 from relay.protocol.past_rows import is_from_feed
 from relay.tables.read.matching import (
@@ -69,7 +70,7 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     stored = batch.table.snapshot()
     uncommitted = batch.uncommitted
     uncommitted.free = uncommitted.free or RunNumberAllocator(stored, first.ticker, batch.table.number)
-    deleted = _deleted_after_fetch(batch)
+    deleted = list(union([*_deleted_after_fetch(batch), *_deleted_unasked(batch)]))
     spans = [span for record in batch.records for span in record.spans]
     claims = list(union(Range(span.start, span.end) for span in spans if not span.HasField("first_number")))
     claimed = subtract_all(claims, [*uncommitted.claimed, *deleted])
@@ -77,8 +78,6 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     if first.kind == BOOK.name:
         rows, unproved = _lacking_books(batch.rows, claimed, stored, uncommitted.free)
     elif is_from_feed(first):
-        deleted = list(union([*deleted, *_closed_to_feeds(batch)]))
-        claimed = subtract_all(claimed, deleted)
         # The trades at a page's ends are stored too, although their time is not complete.
         offered = subtract_all(_time_of(batch.rows), [*uncommitted.claimed, *deleted])
         rows = _lacking_trades(batch.rows, offered, stored, uncommitted, source=API, is_beside_feed=True)
@@ -113,12 +112,19 @@ def _deleted_after_fetch(batch: FetchBatch) -> list[Range]:
     ]
 
 
-def _closed_to_feeds(batch: FetchBatch) -> list[Range]:
-    """Return the deleted time that only a user's request may store again."""
+def _deleted_unasked(batch: FetchBatch) -> list[Range]:
+    """Return the deleted time in which a batch may have trades that no user has asked for."""
     record = batch.records[0]
+    margins = [Range(margin.start, margin.end) for one in batch.records for margin in one.margins]
+    if not margins and not is_from_feed(record):
+        return []
     known = deletions(batch.table.metadata.properties).values()
     own = (one for one in known if one.deleted_source in ("", FEED, API) and one.concerns(record.ticker, record.kind))
-    return [span for one in own for span in one.blocked_ranges(record.kind)]
+    blocked = [span for one in own for span in one.blocked_ranges(record.kind)]
+    if not (batch.rows["time_ns"].to_numpy() % SECOND_NS).any():
+        # A deleted trade may come with its time rounded down.
+        blocked = [Range(align_down_ns(span.start_ns, 1), span.end_ns) for span in blocked]
+    return common(blocked, margins) if margins else blocked
 
 
 def _time_of(rows: pa.Table) -> list[Range]:

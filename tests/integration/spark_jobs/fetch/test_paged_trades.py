@@ -1,6 +1,8 @@
 """Trades without consecutive ids from the pages of an API, through the log into the tables."""
 
+import asyncio
 import time
+from contextlib import closing
 
 import pyarrow as pa
 import pytest
@@ -13,7 +15,10 @@ from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.market_pb2 import Tick
+from relay.protocol.v1.work_pb2 import DataRequest
+from relay.tables.rows.deleted import Deletion
 from relay.tables.store.bulk import BulkWriter
+from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.run import STREAMING_JOBS
 from tests.support.exchanges.archives import DAY, MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
@@ -108,6 +113,26 @@ def test_the_oldest_trades_that_are_served_are_stored_once_although_their_instan
     [missing] = lake.missing(ticker, "tick", SPAN)
     assert missing.start_ns == SPAN.start_ns
     assert true[0][0] < missing.end_ns <= true[0][0] + S
+
+
+@pytest.mark.parametrize("ticker", [BITGET, "BTC/USDT:USDT.GATE"])
+def test_deleted_trades_come_back_when_they_are_asked_for_and_not_with_their_neighbors(lake, ticker):
+    lake.fetch_missing(ticker, "tick", SPAN)
+    true = lake.stored_trades(ticker)
+    deleted = Range(true[10][0] // S * S, true[20][0] // S * S + S)
+    with closing(TableDeleter(lake.settings.tables())) as tables:
+        order = Deletion(ticker, "tick", 0, deleted.start_ns, deleted.end_ns, lake.now_ns)
+        tables.order("one", order)
+        tables.finish()
+    kept = lake.stored_trades(ticker)
+    assert len(kept) <= len(true) - 11
+    lake.now_ns += 60 * S
+    for beside in (Range(deleted.start_ns - S // 2, deleted.start_ns - 1), Range(deleted.end_ns + 1, SPAN.end_ns)):
+        asyncio.run(lake._run(ticker, lake.request(ticker, beside, DataRequest.PAST, of="tick")))
+        lake.past.turn()
+    assert lake.stored_trades(ticker) == kept
+    lake.fetch_missing(ticker, "tick", SPAN)
+    assert lake.stored_trades(ticker) == true
 
 
 def test_whole_seconds_match_stored_neighbors_that_have_no_ids(lake, tmp_path):

@@ -13,7 +13,7 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import GapFillRules
-from ingestors.feeds.engine.values import Connected, Disconnected, LiveTrade, LostCause, Trades
+from ingestors.feeds.engine.values import Connected, Disconnected, LiveTrade, LostCause, PolledTrades, Trades
 from ingestors.feeds.kinds.builder import FeedBuilder
 from ingestors.feeds.live_market import LiveMarket
 from relay.model.kinds.registry import TICK
@@ -308,6 +308,30 @@ def test_a_second_snapshot_during_a_repair_hides_no_trade_before_it(lake, is_res
     assert world.stored_ids() == sorted(world.delivered)
     assert world.lost_in_complete_time() == []
     assert is_rest_down or world.missing() == []
+
+
+def test_the_trades_of_a_poll_are_kept_when_the_next_page_no_longer_reaches_them(lake):
+    world = recording(lake, page=25)
+    world.cut()
+    world.run(2, per_step=2)
+    world.feed.on_event(PolledTrades(TICKER, lake.runner.run(world._recent(None))))
+    world.run(10, per_step=2)
+    world.connect()
+    world.run(7, per_step=1)
+    world.store()
+    assert world.stored_ids() == sorted(world.delivered) != world.true_ids()
+    assert world.lost_in_complete_time() == []
+
+
+@pytest.mark.parametrize("step_ns", [MS, S])
+def test_a_page_that_is_larger_than_a_log_record_is_stored_whole(lake, step_ns):
+    world = recording(lake, page=30_000, step_ns=step_ns)
+    world.kill()
+    world.run(60, per_step=100)
+    world.start()
+    world.run(3, per_step=2)
+    world.store()
+    assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
 
 
 def test_held_trades_are_stored_when_the_feed_is_stopped(lake):

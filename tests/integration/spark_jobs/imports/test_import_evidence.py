@@ -431,3 +431,11 @@ def test_a_book_that_is_lost_until_its_file_ends_has_a_hole_in_the_inventory(lak
     import_files(ImportRequest([path], ticker, skip_bad_rows=form == "table"), lake.settings)
     [series] = open_tables(lake.settings).inventory(BYBIT, kind="book")
     assert series.missing == [Range((T + 3_000) * 10**6 + 1, (T + 9_000) * 10**6)]
+
+
+def test_a_complete_file_with_whole_seconds_may_begin_within_its_first_second(lake):
+    first_ms = T + 61_000
+    path = saved(lake, "part.csv", table("time,price,amount", lambda n: f"{first_ms + 1_000 * n},5,1"))
+    lake.load(path, "--ticker", PERPETUAL, "--complete")
+    [hole] = missing(lake, TICK, first_ms, first_ms + 2_000)
+    assert (hole.start_ns, hole.end_ns) == (first_ms * 10**6, first_ms * 10**6 + S)

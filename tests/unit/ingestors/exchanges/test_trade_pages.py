@@ -150,6 +150,18 @@ def test_the_first_trades_of_a_listing_are_kept_and_only_their_first_instant_is_
     assert sorted(one for record in exchange.records for one in record.exchange_ids) == list("01234")
 
 
+@pytest.mark.parametrize("is_inclusive", [True, False])
+def test_an_instant_with_more_trades_than_can_be_paged_costs_only_itself(is_inclusive):
+    times = [*range(START, START + 100 * S, 2 * S), *[START + 51 * S] * 3 * ROWS]
+    exchange = Exchange(trades_at(sorted(times)), cursor="", is_inclusive=is_inclusive)
+    whole = Range(START + 10 * S, START + 90 * S)
+    lack, proved = exchange.fetch(whole)
+    assert subtract(whole, proved) == [Range(START + 50 * S, START + 52 * S)]
+    assert lack.text.startswith("TEST's pages lack some of the trades of 2026-09-21T14:14:11Z")
+    ids = [one for record in exchange.records for one in record.exchange_ids]
+    assert len(ids) == len(set(ids)) == 40 + ROWS - is_inclusive
+
+
 def test_time_that_the_exchange_does_not_keep_is_not_asked_for():
     exchange = Exchange(trades_at([START]), kept_ns=DAY // 2)
     lack, proved = exchange.fetch(Range(START, START + 100 * S))

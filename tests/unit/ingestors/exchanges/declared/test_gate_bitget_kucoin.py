@@ -356,6 +356,14 @@ def test_a_spot_trade_that_gates_counter_skips_is_a_gap_and_no_change_of_the_cha
     assert events[2].is_skipped
 
 
+def test_the_ids_of_gates_contract_trades_show_a_skipped_one():
+    trade = {"create_time_ms": NOON // MS, "contract": "A_USDT", "size": 1, "price": "2"}
+    sent = ({"channel": "futures.trades", "event": "update", "result": [trade | {"id": one}]} for one in (7, 8, 14))
+    events = live_events("A/USDT:USDT.GATE", "A_USDT", "tick", *sent)
+    assert [type(one) for one in events] == [Trades, Trades, BadMessage, Trades]
+    assert events[3].trades[0].exchange_id == "14"
+
+
 def test_kucoins_updates_are_not_cut_to_the_depth_which_it_exceeds_at_times():
     row = {"s": "A-USDT", "O": 4, "C": 6, "M": NOON, "a": [], "b": [["1", "2"]]}
     sent = [{"T": "obu.SPOT", "dp": "increment@10ms", "t": one, "d": row} for one in ("snapshot", "delta")]
