@@ -59,7 +59,7 @@ class PastFetch(FetchAttempt):
         what = "trades" if self._kind == TICK.name else f"data of the kind {self._kind}"
         text = no_history_error_prefix(self.exchange.name, what)
         if self._kind in KINDS and not KINDS[self._kind].no_feed:
-            text += ", or recent raw messages with `relay import --raw … --fill`"
+            text += ", or, for time in which the feed ran, its raw messages with `relay import --raw … --fill`"
         raise PeerError(market_fault(self.request.ticker, self._kind) or text, code=ErrorCode.NOT_IMPLEMENTED)
 
     async def _build_task_and_sources(

@@ -71,7 +71,7 @@ class VolumeUnit:
         is_yahoo: bool,
         listed: ListedContract | None = None,
     ) -> None:
-        self._listed = None if stated else listed
+        self._listed = listed
         self._plan = plan
         self._ticker = ticker
         self._note = note
@@ -198,7 +198,7 @@ class VolumeUnit:
             raise SettingsError(
                 f"expected the {role} of {ticker} in contracts, as the exchange sends it, and their size, such as "
                 f"--volume-unit {size}{ticker.quote if self._is_inverse else ticker.base}; "
-                "`relay symbols --contracts --json` shows it"
+                "`relay symbols --contracts --json` shows it, unless the exchange is simulated"
             )
         if not is_sized and not self._stated and (_to_float_array(rows[role]) % 1).any():
             unit = ticker.quote if usual_size == 1 else f"contracts of {usual_size} {ticker.quote}"
@@ -218,16 +218,43 @@ class VolumeUnit:
         """
         role = self._role
         ticker = self._ticker
-        if self._listed is None or role not in rows or self._plan.is_export:
+        if role not in rows or self._plan.is_export:
+            return
+        if self._stated:
+            self._check_stated_size()
+        if self._listed is None or self._stated:
             return
         size, step = self._listed
-        unit = plain_text(size) + (ticker.quote if self._is_inverse else ticker.base)
+        unit = self._unit_text(size)
         if self._seem_coins(rows, size, step):
             raise SettingsError(
                 f"expected the {role} of {ticker} in contracts of {unit}, as the exchange sends it, found values that "
                 f"fit {ticker.base}; convert them to contracts, or pass --volume-unit {unit} if they are contracts"
             )
         self._note(f"the {role} is read in contracts of {unit}, as the market list says; --volume-unit changes that")
+
+    def _check_stated_size(self) -> None:
+        """Name the size that the user has stated for a market whose amounts stay contracts.
+
+        Raises:
+            SettingsError: the column's name says that it counts coins.
+        """
+        role = self._role
+        ticker = self._ticker
+        if not (ticker.settle and facts_of(ticker.exchange).has_contract_sizes):
+            return
+        if "base" in normalize_column_name(self._name) and role not in self._plan.stated and self._size != 1:
+            raise SettingsError(
+                f"expected the {role} of {ticker} in contracts, as the exchange sends it, found the column "
+                f"{self._name!r:.40}; convert it to contracts, or name it with --columns {role}=NAME if it has them"
+            )
+        text = f"the {role} is read in contracts of {self._unit_text(self._size)}"
+        if self._listed is not None and self._listed.size != self._size:
+            text += f", although the market list says {self._unit_text(self._listed.size)}"
+        self._note(text)
+
+    def _unit_text(self, size: Decimal) -> str:
+        return plain_text(size) + (self._ticker.quote if self._is_inverse else self._ticker.base)
 
     def _seem_coins(self, rows: _Rows, size: Decimal, step: Decimal) -> bool:
         quote = f"quote_{self._role}"

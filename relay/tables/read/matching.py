@@ -85,7 +85,17 @@ def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = 
         differs[paired] = differing(
             kind, offered.select(values).take(paired), stored.select(values).take(stored_index[paired])
         )
+        if kind is TICK and all("quote_amount" in rows.column_names for rows in (offered, stored)):
+            copies = stored["quote_amount"].take(stored_index[paired])
+            differs[paired] |= _has_other_size(offered["quote_amount"].take(paired), copies)
     return Matches(stored_index, differs, pairing.is_offered, pairing.is_by_id)
+
+
+def _has_other_size(quote_amounts: pa.ChunkedArray, copies: pa.ChunkedArray) -> Any:
+    """Return which trades count contracts of another size than their stored copies. Sources may round quote amounts."""
+    own, other = (column.cast(pa.float64(), safe=False).to_numpy() for column in (quote_amounts, copies))
+    # A null becomes NaN, which is no difference.
+    return np.abs(own - other) > 0.1 * other + 0.01
 
 
 def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:

@@ -20,16 +20,12 @@ from relay.model.scaled import plain_text
 from relay.tables.check_results import CheckResult, Difference, DifferenceCollector
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.trade_sums import run_starts
+from relay.tables.verify.quote_tolerances import LASTING_NS, SKEW_NS, UPDATES_MIN
 from relay.tables.verify.votes import floats
 
-__all__ = ["LASTING_NS", "SKEW_NS", "UPDATES_MIN", "BestLevelsCheck", "first_time_per_interval"]
+__all__ = ["BestLevelsCheck", "first_time_per_interval"]
 
 _STEP_NS = 200_000_000
-SKEW_NS = 50_000_000
-"""The channels timestamp a change differently, so a book's price need only lie among the quotes this close to it."""
-LASTING_NS = 500_000_000
-UPDATES_MIN = 3
-"""The fewest book updates over which a difference must persist to count. It must also last half a second."""
 
 
 class BestLevelsCheck:

@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from relay.model.exchanges import facts_of
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.ranges import Range
-from relay.tables.verify.best_levels import LASTING_NS, SKEW_NS, UPDATES_MIN
+from relay.tables.verify.quote_tolerances import LASTING_NS, SKEW_NS, UPDATES_MIN
 from relay.tables.verify.votes import floats
 
 __all__ = ["BOOK_COLUMNS", "QUOTE_COLUMNS", "LostQuoteFinder"]

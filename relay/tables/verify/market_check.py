@@ -28,13 +28,14 @@ from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
 from relay.tables.rows.digests import Digest, has_digest
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.schema import SERIES_TABLES
-from relay.tables.verify.best_levels import UPDATES_MIN, BestLevelsCheck
+from relay.tables.verify.best_levels import BestLevelsCheck
 from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, top_of_book_tables
 from relay.tables.verify.candles import check_against_candles, read_candles
 from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
 from relay.tables.verify.late_quotes import LATE_NS_MAX, has_matching_late_quote
 from relay.tables.verify.plan import MarketDay
+from relay.tables.verify.quote_tolerances import UPDATES_MIN
 from relay.tables.verify.reads import MarketReads
 from relay.tables.verify.units import DayVolume, check_units_against_24h_volume, check_units_against_candles
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay

@@ -112,6 +112,7 @@ def add(
             click.echo(line)
         if since and not dry_run:
             click.echo("`relay fetches list` shows how far the back-fill has come")
+            click.echo("`relay record list` names any time that the exchange does not serve")
         note_simulation(client)
 
 

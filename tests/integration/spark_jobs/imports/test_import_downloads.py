@@ -213,6 +213,13 @@ def test_the_market_list_gives_the_size_of_a_contract(site, listed):
     assert (market.column("amount"), market.column("quote_amount")) == ([100, 3], [5, Decimal("0.15")])
 
 
+def test_replace_corrects_trades_that_were_imported_with_a_wrong_size(site):
+    market = OneMarket(site, "ADA/USDT:USDT.KUCOIN")
+    market.load(contracts(100, 3), volume_unit="0.0001ADA")
+    market.load(contracts(100, 3), volume_unit="0.01ADA", replace=True)
+    assert market.column("quote_amount") == [5, Decimal("0.15")]
+
+
 @pytest.mark.parametrize(
     ("sizes", "amounts", "refusal"),
     [

@@ -233,3 +233,10 @@ def deltas(opened, content):
     ticker = "BTC/USDT:USDT.BINANCE"
     tables = SeriesReader(opened(content, ticker), parse_ticker(ticker), SeriesOptions()).tables()
     return pa.concat_tables(tables)["kind"].to_pylist().count("DELTA")
+
+
+def test_a_stated_size_is_named_beside_the_listed_one_and_makes_no_contracts_of_coins(opened):
+    file = opened(f"time,price,size\n{T},3000,10\n", GATE_CONTRACT, volume_unit="0.0001ETH")
+    assert "the amount is read in contracts of 0.0001ETH, although the market list says 0.01ETH" in file.notes
+    with pytest.raises(SettingsError, match=r"found the column 'size\(base\)'; convert it"):
+        opened(f"time,price,size(base)\n{T},3000,0.1\n", GATE_CONTRACT, volume_unit="0.01ETH")
