@@ -425,7 +425,8 @@ class LiveService:
         gaps = self._shared.book_gaps
         while gaps:
             ticker, within = gaps.pop()
-            if isinstance(feed := self._feed_of(ticker), NumberedTradeFeed):
+            feed = self._feed_of(ticker)
+            if isinstance(feed, NumberedTradeFeed):
                 feed.on_possible_loss(within)
 
     async def _run_feed_timers(self, due: Sequence[Feed], now_ns: int) -> None:
