@@ -109,7 +109,7 @@ def _can_store(attempt, socket, ticker, content):
     """A delta means nothing without a book, and an ended subscription's last messages have no place in any run."""
     if socket.kind == "book" and attempt.feed.is_interrupted:
         return False
-    if socket.kind == "book" and content[0] <= attempt.feed._journal.sequence:
+    if socket.kind == "book" and content[0] <= (attempt.feed._journal.sequence or 0):
         # A snapshot from REST has overtaken the delta, and contains it.
         return False
     return socket.number in attempt.market.connections._plan.connection_numbers(ticker)

@@ -121,10 +121,11 @@ def _deleted_unasked(batch: FetchBatch) -> list[Range]:
     known = deletions(batch.table.metadata.properties).values()
     own = (one for one in known if one.deleted_source in ("", FEED, API) and one.concerns(record.ticker, record.kind))
     blocked = [span for one in own for span in one.blocked_ranges(record.kind)]
-    if not (batch.rows["time_ns"].to_numpy() % SECOND_NS).any():
-        # A deleted trade may come with its time rounded down.
-        blocked = [Range(align_down_ns(span.start_ns, 1), span.end_ns) for span in blocked]
-    return common(blocked, margins) if margins else blocked
+    unasked = common(blocked, margins) if margins else blocked
+    if not len(batch.rows) or (batch.rows["time_ns"].to_numpy() % SECOND_NS).any():
+        return unasked
+    # A deleted trade may come with its time rounded down.
+    return [Range(align_down_ns(span.start_ns, 1), span.end_ns) for span in unasked]
 
 
 def _time_of(rows: pa.Table) -> list[Range]:

@@ -135,6 +135,19 @@ def test_deleted_trades_come_back_when_they_are_asked_for_and_not_with_their_nei
     assert lake.stored_trades(ticker) == true
 
 
+def test_a_deleted_trade_does_not_come_back_with_its_time_rounded_into_a_hole(lake, tmp_path):
+    true = as_recorded(tmp_path, BITGET)
+    store_runs(lake, BITGET, [true])
+    first_ns = next(one for one in true["time_ns"].to_pylist()[10:] if one % S)
+    with closing(TableDeleter(lake.settings.tables())) as tables:
+        tables.order("one", Deletion(BITGET, "tick", 0, first_ns, first_ns + 100 * S, lake.now_ns))
+        tables.finish()
+    kept = lake.stored_trades(BITGET)
+    lake.now_ns += 60 * S
+    lake.fetch_missing(BITGET, "tick", Range(first_ns - 60 * S, first_ns))
+    assert lake.stored_trades(BITGET) == kept
+
+
 def test_whole_seconds_match_stored_neighbors_that_have_no_ids(lake, tmp_path):
     true = as_recorded(tmp_path, BITGET)
     store_runs(lake, BITGET, [replaced(true[:30], "exchange_trade_id", [None] * 30)])
