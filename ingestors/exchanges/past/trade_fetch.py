@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchiveError, ArchiveFile
@@ -281,7 +282,7 @@ class TradesFetch:
                     if not file.span.start_ns <= run.times.min() <= run.times.max() < file.span.end_ns:
                         continue
                     await self._fetch_ids_from_api(piece, walk, run.first - 1)
-                    for record in walk.take(run):
+                    for record in chain(walk.shared_ids(run), walk.take(run)):
                         await self._emit(record, self._past.archive.source)
                     if walk.next > walk.last:
                         break

@@ -10,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingestors.feeds.engine.values import LiveTrade
+from relay.model.kinds.matching import TIME_STEP_NS
 from relay.model.ranges import Range
 from relay.protocol.v1 import common_pb2, market_pb2
 
@@ -141,6 +142,26 @@ class TradeIdRangeCursor:
             record.covered.CopyFrom(common_pb2.TimeRange(start=self._proved_ns, end=end_ns))
             record.spans.add(start=self._proved_ns, end=end_ns, last_number=self._newest and self._newest[0])
         return record
+
+    def shared_ids(self, trades: TradeColumns) -> Iterator[market_pb2.PastRows]:
+        """Yield a record for a file's first or last trade of a run, if its time is wanted but another trade has its id.
+
+        Binance's last aggregate of a day may have the id of the next day's first (binance/binance-public-data#353).
+        """
+        count = len(trades.times)
+        edges = set()
+        if count and trades.first == self.next - 1:
+            newest = self._newest
+            is_later = newest is not None and newest[0] == trades.first and trades.times[0] - newest[1] >= TIME_STEP_NS
+            if is_later or (newest is None and self._is_unbroken):
+                edges.add(0)
+        if count and trades.last == self.last + 1:
+            edges.add(count - 1)
+        for at in edges:
+            if self.within.start_ns <= trades.times[at] < self.within.end_ns:
+                second = _columns_record(trades.part(at, at + 1))
+                second.first_number = trades.first + at
+                yield market_pb2.PastRows(second_of_id=second)
 
     def _build_record(self, trades: TradeColumns) -> market_pb2.PastRows:
         first_ns = int(trades.times[0])

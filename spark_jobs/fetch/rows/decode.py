@@ -19,7 +19,7 @@ from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.past_rows import row_count
 from relay.protocol.released import upgrade_past_record
 from relay.protocol.v1.market_pb2 import PastRows
-from spark_jobs.fetch.rows.trades import check_trades, trade_rows
+from spark_jobs.fetch.rows.trades import check_trades, second_trade_rows, trade_rows
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker
 
@@ -57,9 +57,12 @@ def read_fetched(record: RawRecord) -> FetchedRecord:
     if expected := [text for text, is_wrong in faults.items() if is_wrong]:
         raise ValueError(f"expected {' and '.join(expected)}")
     check_trades(message)
-    if not row_count(message):
+    if row_count(message):
+        rows = trade_rows(record, message) if kind is TICK else _message_rows(kind, record, message)
+    elif kind is TICK and message.second_of_id.taker_buys:
+        rows = second_trade_rows(record, message)
+    else:
         return FetchedRecord(record, message, _no_rows(kind.name))
-    rows = trade_rows(record, message) if kind is TICK else _message_rows(kind, record, message)
     times = pc.min_max(rows["time_ns"]).as_py()
     if len(rows) and not TICK_TIME_NS_MIN <= times["min"] <= times["max"] <= latest_ns:
         raise ValueError("expected times from 1985 until the fetch")

@@ -9,12 +9,13 @@ import numpy as np
 import pyarrow as pa
 
 from relay.model.contracts import AmountUnit
+from relay.model.id_series import SERIES_STEP
 from relay.model.scaled import INT64_MAX, STORED_DECIMALS, stored_number
 from relay.protocol.v1 import market_pb2
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.decode import ticks_table
 
-__all__ = ["check_trades", "trade_rows"]
+__all__ = ["check_trades", "second_trade_rows", "trade_rows"]
 
 _NUMBER_MAX = 10**18
 
@@ -70,6 +71,26 @@ def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
             "log_offset": same(record.offset, pa.int64()),
         }
     )
+
+
+def second_trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
+    """Return the record's ``second_of_id`` under the negated id, as an import stores it.
+
+    Raises:
+        ValueError, PeerError: it is invalid.
+    """
+    second = market_pb2.PastRows()
+    second.CopyFrom(message.second_of_id)
+    second.ticker = message.ticker
+    second.contract_size = message.contract_size
+    second.is_inverse = message.is_inverse
+    second.exchange_ids[:] = [str(second.first_number)]
+    check_trades(second)
+    if not 0 < second.first_number < SERIES_STEP:
+        raise ValueError("expected a shared id above 0 and below 10^16")
+    rows = trade_rows(record, second)
+    at = rows.schema.get_field_index("trade_number")
+    return rows.set_column(at, rows.schema.field(at), pa.array([-second.first_number], pa.int64()))
 
 
 def _quote_amounts(message: market_pb2.PastRows, prices: Any, amounts: Any) -> tuple[Any, Any, Any]:

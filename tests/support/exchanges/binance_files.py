@@ -93,7 +93,7 @@ class BinanceWithFiles:
             ]
         else:
             lines = [
-                _line(one, is_single=kind == "trades") for one in self.trades if _day(one.time_ns).startswith(date)
+                trade_line(one, is_single=kind == "trades") for one in self.trades if _day(one.time_ns).startswith(date)
             ]
         if not lines or (content := self.change(date, lines)) is None:
             return httpx.Response(404, text="NoSuchKey")
@@ -113,7 +113,7 @@ def _row(trade: Trade, *, is_single: bool) -> dict:
     return {"a": number, "f": number, "l": number, "p": price, "q": amount, "T": time_us, "m": not trade.taker_buy}
 
 
-def _line(trade: Trade, *, is_single: bool) -> str:
+def trade_line(trade: Trade, *, is_single: bool) -> str:
     stamp = trade.time_ns // (1000 if _day(trade.time_ns) >= "2025" else 10**6)
     middle = f"{trade.price * trade.amount:.8f}" if is_single else f"{trade.number},{trade.number}"
     return f"{trade.number},{trade.price:.8f},{trade.amount:.8f},{middle},{stamp},{not trade.taker_buy},True"

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import cast
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.errors import SettingsError
 from relay.model.books.fill import in_memory_page_reader
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, RECEIPT_LAG_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.kinds.tick.matching import is_second_of_id
 from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, common, subtract_all, union
 from relay.model.sources import API, FEED
@@ -31,6 +34,7 @@ from relay.tables.store.hole_fills import RunNumberAllocator, book_holes, book_r
 from relay.tables.store.pending import IncompatibleRowsError, MatchedRows, PendingWrite
 from relay.tables.store.rules.feed import deduplicate_fetched
 from relay.tables.store.rules.id_restarts import renumber_to_stored_series
+from relay.tables.store.rules.shared_ids import split_off_shared_ids
 from relay.tables.store.spans import fetched_spans
 from relay.tables.store.table_version import TableVersion
 
@@ -56,7 +60,7 @@ def append_fetched(batch: FetchBatch) -> MatchedRows:
     _check_no_running_deletion(batch)
     table = batch.table
     kind = KINDS[batch.records[0].kind]
-    rows = _renumber_to_stored_series(batch) if kind is TICK else _without_imported(batch.rows, kind, table)
+    rows = _numbered_trades(batch) if kind is TICK else _without_imported(batch.rows, kind, table)
     if batch.uncommitted.numbers:
         rows = rows.filter(pc.invert(pc.is_in(rows[table.number], pa.concat_arrays(batch.uncommitted.numbers))))
     batch.uncommitted.numbers += rows[table.number].chunks
@@ -139,6 +143,21 @@ def _instants_outside(rows: pa.Table, claims: Sequence[Range]) -> list[Range]:
     """Return the instants of trades whose time is not complete. Each becomes a run of its own, which proves nothing."""
     times = rows["time_ns"].filter(range_indices(claims, rows["time_ns"]) < 0)
     return [Range(time_ns, time_ns + 1) for time_ns in np.unique(times.to_numpy()).tolist()]
+
+
+def _numbered_trades(batch: FetchBatch) -> pa.Table:
+    """Return the trades with their numbers, after those whose id another trade has and that are not stored yet."""
+    is_second = is_second_of_id(batch.rows["trade_number"].to_numpy())
+    if not is_second.any():
+        return _renumber_to_stored_series(batch)
+    seconds = batch.rows.filter(is_second)
+    near = read_nearby_stored_rows(batch.table.snapshot(), TICK, seconds)
+    try:
+        _, lacking = split_off_shared_ids(seconds, near)
+    except SettingsError as error:
+        raise IncompatibleRowsError(_OTHER_IDS) from error
+    others = _renumber_to_stored_series(replace(batch, rows=batch.rows.filter(~is_second)))
+    return pa.concat_tables([lacking.rows, others])
 
 
 def _renumber_to_stored_series(batch: FetchBatch) -> pa.Table:

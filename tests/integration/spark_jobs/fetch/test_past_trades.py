@@ -30,7 +30,7 @@ from spark_jobs.fetch.rows.decode import read_fetched
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
 from tests.integration.spark_jobs.upkeep.test_deletion_limits import before_the_rows, killed
-from tests.support.exchanges.binance_files import API, ARCHIVE, BinanceWithFiles, Trade, zipped
+from tests.support.exchanges.binance_files import API, ARCHIVE, BinanceWithFiles, Trade, trade_line, zipped
 from tests.support.exchanges.simulated import GENEROUS
 from tests.support.feeds.ingestors import batches, bench, covered, history_request, rows
 from tests.support.feeds.sharded_feeds import FeedLog
@@ -172,6 +172,25 @@ def test_the_api_supplies_what_the_archive_lacks(damage, lake):
     assert lake.trades() == inside(TRADES, DAYS)
     assert lake.proved() == [DAYS] == lake.covered
     assert bool(pages_max) <= exchange.count("historicalTrades") <= pages_max
+
+
+@pytest.mark.parametrize("parts", ["both days", "forth", "back"])
+@pytest.mark.parametrize("in_api", ["both", "the earlier"])
+def test_two_trades_that_share_an_id_at_midnight_are_both_kept(lake, parts, in_api):
+    trades = made_trades(20_000)
+    trades = [one._replace(number=one.number - (one.time_ns >= NEW_YEAR)) for one in trades]
+    later = next(one for one in trades if one.time_ns >= NEW_YEAR)
+    exchange = BinanceWithFiles(trades)
+    if in_api == "the earlier":
+        exchange = BinanceWithFiles([one for one in trades if one is not later])
+        line = trade_line(later, is_single=True)
+        exchange.change = lambda date, lines: [line, *lines] if date == "2025-01-01" else lines
+    days = [Range(DAYS.start_ns, NEW_YEAR), Range(NEW_YEAR, DAYS.end_ns)]
+    for span in 2 * {"both days": [DAYS], "forth": days, "back": days[::-1]}[parts]:
+        assert lake.fetch(exchange, span).success
+    stored = [one._replace(number=abs(one.number)) for one in lake.trades()]
+    assert sorted(stored) == sorted(inside(trades, DAYS))
+    assert lake.proved() == [DAYS]
 
 
 def test_each_trade_and_each_span_names_the_archive_or_the_api(lake):
