@@ -42,6 +42,9 @@ _OF_HEARTBEATS = tuple(
         "late_batch",
         "corrections",
         "corrected_since",
+        "lost_from",
+        "lost_until",
+        "lost_by",
     )
 )
 NOT_IN_SBE = (*_OF_HEARTBEATS, "Tick.exchange_trade_id")
