@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 __all__ = [
+    "CHECKED_NUMBER",
     "COUNTED_NUMBERS",
     "LOCAL_NUMBERS",
     "LOSS_NUMBER",
@@ -29,6 +30,7 @@ __all__ = [
     "SpanSource",
     "count_rows_without_id",
     "find_consecutive_runs",
+    "has_exchange_ids",
     "joined",
     "proved",
     "source_of",
@@ -46,6 +48,8 @@ As times they lie before 2005, so no feed gives them.
 
 LOSS_NUMBER = -(2**62) + 1
 """A span with this ``last`` proves nothing. It marks time in which a second source has shown that rows are missing."""
+CHECKED_NUMBER = LOSS_NUMBER + 1
+"""A span with this ``last`` proves nothing either. It marks complete time with which a second source agrees."""
 REACH_NS = 32 * DAY_NS
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
 WITNESSED = "/witnessed"
@@ -68,6 +72,8 @@ class SpanSource(StrEnum):
     FEED = "FEED"
     IMPORT = "IMPORT"
     FETCH = "FETCH"
+    CHECK = "CHECK"
+    """A comparison of stored rows with a second source. It writes only marks."""
 
 
 class Span(NamedTuple):
@@ -78,6 +84,8 @@ class Span(NamedTuple):
 
     Attributes:
         is_witnessed: a second source has shown the same state, so a run that begins inside it does not refute it.
+        source: see :func:`source_of`.
+        origin: the column of ``market.spans``.
     """
 
     start_ns: int
@@ -85,11 +93,13 @@ class Span(NamedTuple):
     first: int | None = None
     last: int | None = None
     is_witnessed: bool = False
+    source: str = sources.FEED
+    origin: str = ""
 
 
 def source_of(span: Mapping[str, Any]) -> str:
     """Return the source of a row of ``market.spans``, as :mod:`relay.model.sources` names it."""
-    if span["source"] == SpanSource.FEED:
+    if span["source"] in (SpanSource.FEED, SpanSource.CHECK):
         return sources.FEED
     if span["source"] == SpanSource.IMPORT:
         return sources.file_source(span["origin"])
@@ -148,15 +158,19 @@ def unrefuted_spans_from_dicts(spans: Iterable[Mapping[str, Any]], gaps: Iterabl
     """Return the same as :func:`unrefuted_spans`, for rows that are dictionaries."""
     unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED_GAP_CAUSES)
     refuted = {first - 1 for first in unnoticed if first is not None}
-    return [
-        Span(row["start_ns"], row["end_ns"], row["first_number"], row["last_number"], _is_witnessed(row))
-        for row in spans
-        if row["source"] != SpanSource.FEED or row["last_number"] not in refuted
-    ]
+    return [_row_to_span(row) for row in spans if row["source"] != SpanSource.FEED or row["last_number"] not in refuted]
 
 
-def _is_witnessed(span: Mapping[str, Any]) -> bool:
-    return bool(span["source"] == SpanSource.FEED and span.get("origin", "").endswith(WITNESSED))
+def _row_to_span(row: Mapping[str, Any]) -> Span:
+    origin = row.get("origin", "")
+    is_witnessed = row["source"] == SpanSource.FEED and origin.endswith(WITNESSED)
+    numbers = row["first_number"], row["last_number"]
+    return Span(row["start_ns"], row["end_ns"], *numbers, is_witnessed, source_of(row), origin)
+
+
+def has_exchange_ids(run: Run) -> bool:
+    """Return whether a run of trades is numbered by the exchange's consecutive ids."""
+    return run.first not in LOCAL_NUMBERS or run.first in COUNTED_NUMBERS
 
 
 def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
@@ -199,12 +213,12 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         if not known.absent(first_ns, last_ns):
             known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))
     found = [Range(first, last + 1) for first, last in known.spans]
-    if not is_local:
-        return found
-    if lost := union(Range(span.start_ns, span.end_ns) for span in spans if span.last == LOSS_NUMBER):
-        found = subtract_all(found, lost)
-    # Neither a jump between local numbers nor a feed's loss refutes the span of a fetch or a file.
-    return union([*found, *whole])
+    if lost := [Range(span.start_ns, span.end_ns) for span in spans if span.last == LOSS_NUMBER]:
+        # The exchange's ids, a fetch and a file outweigh the mark of a loss.
+        counted = [Range(run.first_ns + 1, run.last_ns) for run in runs if has_exchange_ids(run)]
+        found = subtract_all(found, subtract_all(lost, [*counted, *whole]))
+    # A jump between local numbers does not refute the span of a fetch or a file.
+    return union([*found, *whole]) if is_local else found
 
 
 def _without_fills_of_runs(runs: Sequence[Run], whole: Sequence[Range]) -> Sequence[Run]:

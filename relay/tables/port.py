@@ -232,8 +232,10 @@ class TableReader(ReadSender):
         scope=TickerScope.ALLOWED,
         codecs={"kind": request_field_codec("data_kind")},
     )
-    def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
-        """Return what is stored of the tickers that match a pattern."""
+    def inventory(
+        self, pattern: str, *, kind: str = "", since_ns: int = 0, with_grades: bool = False
+    ) -> list[StoredSeries]:
+        """Return what is stored of the tickers that match a pattern. Without grades, all complete time is received."""
 
     @served(
         ReadRequest.FILES, results.AsCheckResults(), scope=TickerScope.SEVERAL, if_unsupported=results.unchecked_files

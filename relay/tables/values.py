@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from relay.model.ranges import Range
 
 if TYPE_CHECKING:
+    from relay.model.graded_time import GradedTime
     from relay.model.range_array import RangeArray
 
 __all__ = [
@@ -91,6 +92,7 @@ class StoredSeries:
         provisional: bars that were fetched within the settling time, and are not covered yet.
         from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
         sources: where the rows came from, by name.
+        proved, checked: the parts of ``covered`` that have these grades; see :attr:`grades`.
     """
 
     ticker: str
@@ -103,6 +105,8 @@ class StoredSeries:
     provisional: Sequence[Range] = ()
     from_ticks: Sequence[Range] = ()
     sources: tuple[StoredSource, ...] = ()
+    proved: Sequence[Range] = ()
+    checked: Sequence[Range] = ()
 
     @property
     def inner(self) -> Range:
@@ -125,6 +129,13 @@ class StoredSeries:
         """The share of ``span`` that is not missing, from 0 to 1."""
         missing_ns = holes_of(self).length_ns
         return 1 - missing_ns / max(1, self.span.end_ns - self.span.start_ns)
+
+    @property
+    def grades(self) -> GradedTime:
+        """The time between the first and the last row, by grade. Bars are at best received."""
+        from relay.model.graded_time import GradedTime
+
+        return GradedTime.of(self.inner, missing=holes_of(self), checked=self.checked, proved=self.proved)
 
 
 def holes_of(series: StoredSeries) -> RangeArray:

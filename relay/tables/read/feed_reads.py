@@ -63,9 +63,16 @@ class FeedReads:
         return table is not None and import_marks(table.properties).get(ticker, ImportMark()).is_clean
 
     def inventory(
-        self, pattern: str, *, kind: str = "", since_ns: int = 0, allowed: Sequence[str] = ("*",)
+        self,
+        pattern: str,
+        *,
+        kind: str = "",
+        since_ns: int = 0,
+        with_grades: bool = False,
+        allowed: Sequence[str] = ("*",),
     ) -> list[StoredSeries]:
-        return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
+        catalog = self._catalog.current()
+        return inventory(catalog, pattern, kind=kind, since_ns=since_ns, with_grades=with_grades, allowed=allowed)
 
     def check_files(self, kind: str, ticker: str | None, *, within: Range) -> list[FileVerdict]:
         """Check each file of a data kind or of bars that may hold rows of a range, and of a ticker or any.

@@ -17,7 +17,7 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
-from relay.model.evidence import REACH_NS, Run, SpanSource, unrefuted_spans_from_dicts
+from relay.model.evidence import CHECKED_NUMBER, REACH_NS, Run, SpanSource, unrefuted_spans_from_dicts
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, STORED_KINDS
 from relay.model.periods import DAY_NS, SECOND_NS
@@ -33,6 +33,7 @@ from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, complete_book_ranges
+from relay.tables.read.grading import BOOK_RUNS_MAX, HigherGrades, grade_time
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import SummaryQuery, summary_batches, summary_of, summary_parts
@@ -61,7 +62,8 @@ numbers and recorded losses, because otherwise an upgrade would fetch all stored
 _UNNOTICED_GAP_FILTER = parse("cause IN ('SILENCE', 'SEQUENCE')")
 _LOOKBACK_NS = DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
-_SPAN_FIELDS = ("source", "origin", "start_ns", "end_ns", "first_number", "last_number")
+_SPAN_FIELDS = ("source", "origin", "start_ns", "end_ns", "first_number", "last_number", "fetched_from")
+_UNCHECKED_FILTER = parse(f"last_number IS NULL OR last_number != {CHECKED_NUMBER}")
 _Columns = dict[str, np.ndarray]
 
 
@@ -113,6 +115,7 @@ class _TickerCompleteness(NamedTuple):
         unchecked: the time that was judged by row numbers alone, without rebuilding the book.
         end_ns: the end of a book's imported files, which may be after its last known state.
         incomplete: returns when a book has its rows, but no known best level.
+        grade: returns the higher grades of the complete time that it is given.
     """
 
     ticker: str
@@ -121,10 +124,17 @@ class _TickerCompleteness(NamedTuple):
     unchecked: Sequence[Range]
     end_ns: int
     incomplete: Callable[[], list[Range]]
+    grade: Callable[[Sequence[Range]], HigherGrades]
 
 
 def inventory(
-    catalog: Catalog | None, pattern: str, *, kind: str = "", since_ns: int = 0, allowed: Sequence[str] = ("*",)
+    catalog: Catalog | None,
+    pattern: str,
+    *,
+    kind: str = "",
+    since_ns: int = 0,
+    with_grades: bool = False,
+    allowed: Sequence[str] = ("*",),
 ) -> list[StoredSeries]:
     """Return what is stored, ascending by ticker, kind and period.
 
@@ -133,10 +143,11 @@ def inventory(
         kind: only this data kind, or "ohlc" for bars.
         since_ns: only what lies at or after this time. Unless it is a midnight in UTC, the files that reach across it
             are read, to count their rows. Otherwise only books are read, in their uncertain ranges.
+        with_grades: also tell proved and checked time. That reads the last rows of each run of a book.
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
-    tables = _InventoryReader(catalog, None if "*" in pattern else pattern, is_wanted)
+    tables = _InventoryReader(catalog, None if "*" in pattern else pattern, is_wanted, with_grades=with_grades)
     kinds = [one for one in (STORED_KINDS if kind else KINDS).values() if one.storage.number and kind in ("", one.name)]
     names = [SPANS_TABLE, GAPS_TABLE, *(one.storage.table for one in kinds)] if kinds else []
     reads = [partial(_kind_inventory, tables, one, since_ns) for one in kinds]
@@ -214,6 +225,7 @@ class _InventoryReader:
     is_wanted: Callable[[str], bool]
     with_sources: bool = True
     """Whether to compute each source's ranges. That needs whole runs, and so all summaries in memory at once."""
+    with_grades: bool = False
 
     def open(self, name: str) -> None:
         """Prefetch a table's metadata and manifest list."""
@@ -308,6 +320,8 @@ def _completeness_by_ticker(
     """
     checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
+    if not tables.with_grades:
+        matching = And(matching, _UNCHECKED_FILTER)
     spans = tables.rows_by_ticker(SPANS_TABLE, matching, _SPAN_FIELDS)
     gaps = (
         tables.rows_by_ticker(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ("first_number", "cause"))
@@ -321,6 +335,13 @@ def _completeness_by_ticker(
         sum(file.rows for file in uncertain_ranges.unchecked), sum(tally.rows for tally in tallies.values())
     )
     quotes = cache(partial(tables.snapshot, QUOTE))
+    book_runs_max = max(1, BOOK_RUNS_MAX // max(1, len(tallies)))
+
+    def grade(ticker: str, tally: _SeriesTotals, complete: Sequence[Range]) -> HigherGrades:
+        claims = unrefuted_spans_from_dicts(spans[ticker], gaps.get(ticker, ()))
+        evidence = Evidence(tally.run_list(), claims, snapshot.pages_of(ticker) if snapshot else None)
+        return grade_time(kind, ticker, evidence, complete, within=within, book_runs_max=book_runs_max)
+
     # Files are sorted by ticker, so in this order the cached row groups are needed again at once.
     for ticker in sorted({*spans, *(ticker for ticker, _ in tallies)}):
         tally = tallies.pop((ticker, 0), _SeriesTotals())
@@ -343,17 +364,19 @@ def _completeness_by_ticker(
             proved = RangeArray.of(proved_time(kind, evidence, checked))
         imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
         end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
-        yield _TickerCompleteness(
-            ticker, tally, proved.inside(Range(within.start_ns, 2**63 - 1)), unchecked, end_ns, incomplete
-        )
+        proved = proved.inside(Range(within.start_ns, 2**63 - 1))
+        yield _TickerCompleteness(ticker, tally, proved, unchecked, end_ns, incomplete, partial(grade, ticker, tally))
 
 
 def _kind_inventory(tables: _InventoryReader, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
     proofs = _completeness_by_ticker(tables, kind, Range(since_ns, TIME_NS_MAX), _LOOKBACK_NS)
-    for ticker, tally, proved, unchecked, end_ns, incomplete in proofs:
+    for ticker, tally, proved, unchecked, end_ns, incomplete, grade in proofs:
         if not (tally.rows or tally.run_parts):
             continue
         known = proved.without([*unchecked, *incomplete()])
         span = Range(tally.first_ns, max(tally.last_ns + 1, end_ns)) if tally.rows else Range(since_ns, since_ns)
-        if tally.rows or known:
-            yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources())
+        if not (tally.rows or known):
+            continue
+        grades = grade(known)._asdict() if tables.with_grades else {}
+        sources = tally.sources()
+        yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=sources, **grades)

@@ -11,12 +11,13 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.model.books.evidence import GONE
 from relay.model.evidence import Span, SpanSource
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range, intersect
 from relay.tables.rows.spans import span_row
 
-__all__ = ["PARSED_AGAIN", "CorrectionMark", "corrections_in", "mark_rows", "marks_in"]
+__all__ = ["PARSED_AGAIN", "CorrectionMark", "corrections_in", "mark_rows", "marks_in", "removes_a_check"]
 
 PARSED_AGAIN = "raw"
 """The writer of the marks of ``relay import --raw``."""
@@ -50,6 +51,11 @@ def marks_in(spans: pa.Table, within: Range) -> list[CorrectionMark]:
         for row in spans.filter(pc.equal(spans["last_number"], _NO_ROW)).to_pylist()
         for part in intersect(within, [Range(row["start_ns"], row["end_ns"])])
     ]
+
+
+def removes_a_check(span: Span) -> bool:
+    """Return whether a span marks a correction by which a field, such as a book's sequence, is no longer read."""
+    return span.last == _NO_ROW and span.origin.endswith(f" -> {GONE}")
 
 
 def corrections_in(spans: pa.Table, within: Range) -> tuple[str, ...]:

@@ -8,12 +8,14 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.evidence import SpanSource
+from relay.model.evidence import CHECKED_NUMBER, LOSS_NUMBER, SpanSource
 from relay.model.ranges import Range, subtract
 from relay.tables.rows.deleted import subtract_from_coverage
 from relay.tables.rows.spans import spans_table
 
 __all__ = ["cut_coverage", "cut_spans"]
+
+_WITHOUT_ROW = (None, CHECKED_NUMBER, LOSS_NUMBER)
 
 CutOf = Callable[[Mapping[str, Any]], Sequence[Range]]
 """A function that returns the time ranges to remove from a row of spans or coverage."""
@@ -38,7 +40,7 @@ def cut_spans(cut_of: CutOf, spans: pa.Table) -> pa.Table:
         left = subtract(Range(row["start_ns"], row["end_ns"]), cut)
         if cut and not left:
             continue
-        if not cut or (row["first_number"], row["last_number"]) != (None, None):
+        if not cut or row["first_number"] is not None or row["last_number"] not in _WITHOUT_ROW:
             rows.append(row)
             continue
         for index, part in enumerate(left):

@@ -15,7 +15,7 @@ from relay.tables.values import StoredSeries, StoredSource
 __all__ = ["inventory_table", "table_to_inventory"]
 
 _PLAIN = ("ticker", "kind", "period_seconds", "rows", "size_bytes")
-_RANGES = ("covered", "provisional", "from_ticks")
+_RANGES = ("covered", "provisional", "from_ticks", "proved", "checked")
 
 
 def inventory_table(found: Sequence[StoredSeries]) -> pa.Table:
@@ -36,12 +36,12 @@ def inventory_table(found: Sequence[StoredSeries]) -> pa.Table:
 
 
 def table_to_inventory(table: pa.Table) -> list[StoredSeries]:
-    """Reverse :func:`inventory_table`. An older reader's table may lack the column ``sources``."""
+    """Reverse :func:`inventory_table`. An older reader's table may lack the sources and the grades."""
     found = []
     for rows in filter(len, table.to_batches()):
         columns = {name: rows[name].to_pylist() for name in _PLAIN}
         columns["span"] = [Range(**one) for one in rows["span"].to_pylist()]
-        columns |= {name: _list_array_to_ranges(rows[name]) for name in _RANGES}
+        columns |= {name: _list_array_to_ranges(rows[name]) for name in _RANGES if name in rows.column_names}
         if "sources" in rows.column_names:
             columns["sources"] = _list_array_to_sources(rows["sources"])
         found += [StoredSeries(**{name: cells[at] for name, cells in columns.items()}) for at in range(len(rows))]

@@ -15,4 +15,4 @@ def test_a_complete_range_says_so():
 
 def test_the_shortest_hole_is_not_rounded_away():
     holed = replace(WHOLE, stored=1_997, covered_ns=HOUR_NS - 1, missing_ranges=(Range(5, 6),))
-    assert repr(holed).endswith(": 99.99 % proved, 1,997 stored, 3 missing, missing_ranges: 1)")
+    assert repr(holed).endswith(": 99.99 % complete, 1,997 stored, 3 missing, missing_ranges: 1)")

@@ -55,7 +55,7 @@ def read_inventory(
     context: ClientContext, tickers: str, *, kind: str | None, since: TimeLike | None, timeout_s: float | None
 ) -> Flow[Inventory]:
     """Read the inventory as the public result type, whose ranges are tuples."""
-    found = yield from read_series(context, tickers, kind=kind, since=since, timeout_s=timeout_s)
+    found = yield from read_series(context, tickers, kind=kind, since=since, with_grades=True, timeout_s=timeout_s)
     found = yield from cover_holes_after_market_end(context, found)
     return Inventory(map(_with_tuples, found))
 
@@ -66,6 +66,7 @@ def read_series(
     *,
     kind: str | None = None,
     since: TimeLike | None = None,
+    with_grades: bool = False,
     timeout_s: float | None,
 ) -> Flow[list[StoredSeries]]:
     """Read the inventory; a single ticker that is neither stored nor listed raises UNKNOWN_SYMBOL."""
@@ -73,7 +74,10 @@ def read_series(
     pattern = checked_pattern(tickers)
     name = "" if kind is None else BARS if canonical_kind_name(kind) == BARS else checked_stored_kind(kind).name
     since_ns = 0 if since is None else parse_time_ns(since, what="since")
-    found = yield from context.read(lambda t: t.inventory(pattern, kind=name, since_ns=since_ns), timeout_s=timeout_s)
+    found = yield from context.read(
+        lambda tables: tables.inventory(pattern, kind=name, since_ns=since_ns, with_grades=with_grades),
+        timeout_s=timeout_s,
+    )
     if not found and "*" not in pattern:
         yield from check_readable(context, pattern, timeout_s=timeout_s)
     return found
@@ -85,5 +89,7 @@ def _with_tuples(series: StoredSeries) -> StoredSeries:
         covered=tuple(series.covered),
         provisional=tuple(series.provisional),
         from_ticks=tuple(series.from_ticks),
+        proved=tuple(series.proved),
+        checked=tuple(series.checked),
         sources=tuple(replace(one, ranges=tuple(one.ranges)) for one in series.sources),
     )

@@ -13,7 +13,7 @@ from relay.model.evidence import Run, find_consecutive_runs, joined, unrefuted_s
 from relay.model.exchanges import facts_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, GAP, QUOTE, TICK
-from relay.model.ranges import Range
+from relay.model.ranges import Range, subtract
 from relay.model.times import TimeUnit
 from relay.protocol.codes import ErrorCode
 from relay.tables.read.missing import Evidence, proved_time
@@ -247,6 +247,7 @@ def _report_builders(
     """Read spans and gaps. Return for each ticker a function that computes its completeness from its rows."""
     import pyarrow.compute as pc
 
+    from relay.tables.read.grading import grade_time
     from relay.tables.rows.correction_marks import corrections_in
 
     if len(tickers) == 1:
@@ -263,7 +264,8 @@ def _report_builders(
         near: list[Run],
         unnumbered: int,
     ) -> Completeness:
-        known = proved_time(kind, replace(rebuilt, runs=[*runs, *near], spans=unrefuted_spans(spans, gaps)), span)
+        evidence = replace(rebuilt, runs=[*runs, *near], spans=unrefuted_spans(spans, gaps))
+        known = proved_time(kind, evidence, span)
         folded = unfilled_gaps(_table_to_known_gaps(gaps))
         incomplete = tables.read_incomplete(ticker, within=span) if kind is BOOK else []
         measured = measure_completeness(
@@ -279,7 +281,15 @@ def _report_builders(
         )
         corrections = corrections_in(spans, span)
         book_evidence = _channel_evidence(ticker, corrections) if kind is BOOK else ""
-        return replace(measured, book_evidence=book_evidence, corrections=corrections)
+        complete = subtract(measured.span, measured.missing_ranges)
+        proved, checked = grade_time(kind, ticker, evidence, complete, within=measured.span)
+        return replace(
+            measured,
+            book_evidence=book_evidence,
+            corrections=corrections,
+            proved_ranges=tuple(proved),
+            checked_ranges=tuple(checked),
+        )
 
     found: dict[str, _ReportBuilder] = {}
     for ticker in tickers:

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from relay.model.gaps import GapIds
+from relay.model.grades import Grade
 from relay.model.ranges import Range
 from relay.model.times import format_ns
+
+if TYPE_CHECKING:
+    from relay.model.graded_time import GradedTime
 
 __all__ = ["Completeness", "KnownGap", "MissingIds"]
 
@@ -71,6 +76,7 @@ class Completeness:
         book_evidence: for books, what reveals a lost update on the exchange's live channel: "sequence", "checksum",
             "whole books" or "none". It is "none" if a correction has removed the check in any of the range.
         corrections: the corrections of the adapter with which some of the range was read.
+        proved_ranges, checked_ranges: the parts of the range that have these grades; see :attr:`grades`.
     """
 
     ticker: str
@@ -88,11 +94,15 @@ class Completeness:
     incomplete_ranges: tuple[Range, ...] = ()
     book_evidence: str = ""
     corrections: tuple[str, ...] = ()
+    proved_ranges: tuple[Range, ...] = ()
+    checked_ranges: tuple[Range, ...] = ()
 
     def __repr__(self) -> str:
         # Rounded down, so that a range with a hole never shows 100 %.
         percent = self.covered_parts_per_million // 100 / 100
-        facts = ["complete" if self.is_complete else f"{percent:g} % proved", f"{self.stored:,} stored"]
+        facts = ["complete" if self.is_complete else f"{percent:g} % complete", f"{self.stored:,} stored"]
+        if self.proved_ranges or self.checked_ranges:
+            facts.append(f"grades: {self.grades}")
         if self.missing_count:
             facts.append(f"{self.missing_count:,} missing")
         if self.missing_ranges:
@@ -105,13 +115,26 @@ class Completeness:
         return f"Completeness({self.ticker}, {span}: {', '.join(facts)})"
 
     @property
+    def grades(self) -> GradedTime:
+        """The range by grade: proved, checked, received and missing."""
+        from relay.model.graded_time import GradedTime
+
+        missing = self.missing_ranges
+        return GradedTime.of(self.span, missing=missing, checked=self.checked_ranges, proved=self.proved_ranges)
+
+    @property
+    def grade(self) -> Grade:
+        """The grade of the whole range, which is that of its worst part."""
+        return self.grades.lowest if self.is_complete else Grade.MISSING
+
+    @property
     def missing_count(self) -> int:
         """Ids between first and last that are not stored."""
         return self.expected - self.stored
 
     @property
     def is_complete(self) -> bool:
-        """Whether every trade of the range is proved to be stored. A range without trades can be complete."""
+        """Whether all of the range is received or better. A range without trades can be complete."""
         return 0 < self.covered_ns == self.span.end_ns - self.span.start_ns and not self.missing
 
     @property
