@@ -16,13 +16,13 @@ from relay.files.messages import MessageRows, clear_receipt_times
 from relay.files.raw.extract import StoredBook
 from relay.files.reader import MarketFile
 from relay.files.silences import UNUSUAL, RecentSilences
+from relay.files.snapshot_range import TRUNCATED_LEVELS_MIN, range_before_marks, range_of_fetched, scaled_bounds
+from relay.files.source import PriceRange
 from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import (
     UNBOUNDED,
-    Bounds,
     PriceLevels,
     is_best_within_bounds,
-    narrow_bounds_to_depth,
     widen_bounds_to_best,
 )
 from relay.model.books.validity import CROSSED, STEP_NS
@@ -55,11 +55,6 @@ SILENCE_MAX_NS = 10 * 10**9
 """A longer time between two snapshots counts as a gap.
 
 Files do not mark disconnections, and only a delta would prove that the feed continued.
-"""
-_TRUNCATED_LEVELS_MIN = 20
-"""A snapshot with fewer levels than this is assumed to be the whole book.
-
-Files do not state whether a snapshot was truncated, but no feed is truncated to so few levels.
 """
 _JUDGED_UPDATES_MIN = 5
 _JUMPS_SHARE_MAX = 0.1
@@ -190,12 +185,13 @@ class BookReader:
         sides = pc.if_else(rows["side"], ',["bid","', ',["ask","')
         texts = pc.binary_join_element_wise(sides, rows["price"], '","', rows["amount"], '"]', "")
         _, offsets, data = texts.chunk(0).buffers()
-        places = np.frombuffer(offsets, np.int32)[[*starts, len(rows)]].tolist()
+        edges = [*starts, len(rows)]
+        places = np.frombuffer(offsets, np.int32)[edges].tolist()
         text = data.to_pybytes()
         after_bad, before_bad = (np.logical_or.reduceat(rows[name].to_numpy(), starts) for name in _BAD_NEIGHBOR_FLAGS)
         heads = np.maximum.reduceat(times, starts), received[starts], is_whole[starts], after_bad, before_bad
         updates = zip(*(one.tolist() for one in (*heads, sequences[starts], previous[starts])), strict=True)
-        for (start, end), update in zip(pairwise(places), updates, strict=True):
+        for at, ((start, end), update) in enumerate(zip(pairwise(places), updates, strict=True)):
             time_ns, received_ns, is_snapshot, is_after_bad, is_before_bad, sequence, before = update
             changes = b"[%b]" % text[start + 1 : end]
             if self._sequence is None and not is_snapshot and not is_after_bad:
@@ -214,7 +210,11 @@ class BookReader:
                     # Assume a gap before this snapshot. Files do not mark disconnections, and a new snapshot usually
                     # means that there was one.
                     self._journal.invalidate("a new snapshot follows in the file", received_ns)
-                self._apply_snapshot(changes, None, time_ns, received_ns)
+                first_row, next_row = edges[at : at + 2]
+                has_update = next_row < len(rows) and received[next_row] == received_ns and not is_whole[next_row]
+                same_instant = rows[next_row : edges[at + 2]] if has_update else None
+                known = self._known_range(rows[first_row:next_row], same_instant, received_ns)
+                self._apply_snapshot(changes, None, time_ns, received_ns, known=known)
             self._follows_delta = not is_snapshot
             self._sequence = sequence
             yield received_ns
@@ -306,32 +306,50 @@ class BookReader:
             self._journal.invalidate(f"{_LOSS_REASON_PREFIX} {cause}", received_ns)
 
     def _apply_snapshot(
-        self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int, *, depth: int = 0
+        self,
+        bids: bytes,
+        asks: bytes | None,
+        time_ns: int,
+        received_ns: int,
+        *,
+        depth: int = 0,
+        known: PriceRange | None = None,
     ) -> None:
         levels = PriceLevels(0, 0)
         levels.apply_json(bids, asks, 0)
         if self._journal.levels is not None and self._is_gap(received_ns - self._journal.received_ns):
             self._journal.invalidate("the file is silent", received_ns)
         was_valid = self._journal.levels is not None
-        bounds, depth = (UNBOUNDED, depth) if depth else self._snapshot_bounds_and_depth(levels)
+        bounds = UNBOUNDED
+        if known is not None:
+            bounds = scaled_bounds(known, levels.decimals[0])
+        elif not depth:
+            depth = self._truncated_depth(levels)
         self._journal.snapshot(levels, time_ns, received_ns, None, bounds, depth=depth)
         self._swept = bounds
         self._counts["book snapshots"] += 1
         self._count_faults(was_valid=was_valid)
 
-    def _snapshot_bounds_and_depth(self, levels: PriceLevels) -> tuple[Bounds, int]:
-        """Return the bounds and the depth of an incremental file's snapshot."""
-        if self._facts.has_whole_snapshots or max(levels.counts) < _TRUNCATED_LEVELS_MIN:
-            return UNBOUNDED, 0
-        bids, asks = (max(count, _TRUNCATED_LEVELS_MIN) for count in levels.counts)
-        if self._facts.has_unbounded_deltas:
-            # A level outside the snapshot is unknown until it changes.
-            return (
-                narrow_bounds_to_depth(levels, UNBOUNDED, bids)[0],
-                narrow_bounds_to_depth(levels, UNBOUNDED, asks)[1],
-            ), 0
+    def _known_range(self, snapshot: pa.Table, same_instant: pa.Table | None, received_ns: int) -> PriceRange | None:
+        """Return the prices within which an incremental file's snapshot lacks no level; None if no price limits it.
+
+        Args:
+            same_instant: the update that follows with the snapshot's own time of receipt, if there is one.
+        """
+        if stated := self._file.source.known_ranges.get(received_ns):
+            return stated
+        if self._facts.has_whole_snapshots:
+            return None
+        if same_instant is not None and (marked := range_before_marks(snapshot, same_instant)):
+            return marked
+        # A level outside the snapshot is unknown until it changes.
+        return range_of_fetched(snapshot) if self._facts.has_unbounded_deltas else None
+
+    def _truncated_depth(self, levels: PriceLevels) -> int:
+        """Return the depth to which an incremental file's feed is cut; 0 if it has the whole book."""
         # A feed truncates both sides at the same depth, so the side with fewer levels is complete.
-        return UNBOUNDED, max(bids, asks)
+        depth = max(levels.counts)
+        return 0 if self._facts.has_whole_snapshots or depth < TRUNCATED_LEVELS_MIN else depth
 
     def _widen_known_range(self) -> None:
         """Extend the book's known price range by the prices that the market has moved through and left again.

@@ -5,8 +5,9 @@ from __future__ import annotations
 import csv
 import zipfile
 import zlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from decimal import Decimal
 from typing import Final
 
 import pyarrow as pa
@@ -23,6 +24,7 @@ __all__ = [
     "BadCellError",
     "NoRowsError",
     "OtherMarketError",
+    "PriceRange",
     "RawTable",
     "check_width",
 ]
@@ -44,6 +46,8 @@ DAMAGE: Final = (
     zipfile.BadZipFile,
 )
 """What reading a damaged file raises."""
+PriceRange = tuple[Decimal | None, Decimal | None]
+"""The lowest bid and the highest ask up to which a book lacks no level; None if the whole side is known."""
 
 
 class NoRowsError(SettingsError):
@@ -83,6 +87,7 @@ class RawTable:
             NautilusTrader's ``instrument``, or the value of the option ``kind``, ``period`` or ``bar_time``.
         has_faults: an extra column at position ``width`` holds the error text of each unparsable row, else null.
         missing: the time ranges that the file's metadata declare missing, merged and ascending.
+        known_ranges: the ranges that its metadata declare for a book's snapshots, by their time of receipt.
     """
 
     container: str
@@ -93,6 +98,7 @@ class RawTable:
     facts: dict[str, str] = field(default_factory=dict)
     has_faults: bool = False
     missing: Sequence[Range] = ()
+    known_ranges: Mapping[int, PriceRange] = field(default_factory=dict)
 
 
 def check_width(width: int) -> int:

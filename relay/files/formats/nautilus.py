@@ -6,21 +6,23 @@ Their metadata name the instrument. A number is an integer of 8 bytes with 9 dec
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from decimal import Decimal
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.source import RawTable
+from relay.files.source import PriceRange, RawTable
 from relay.model.kinds.form import Columns
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, union
+from relay.model.scaled import plain_text
 from relay.model.times import TIME_NS_MAX
 
-__all__ = ["is_nautilus", "missing_ranges_to_metadata", "nautilus_table"]
+__all__ = ["is_nautilus", "known_ranges_to_metadata", "missing_ranges_to_metadata", "nautilus_table"]
 
 _PRICE = re.compile(r"((bid|ask)_)?price(_\d)?|open|high|low|close|value")
 _SIZE = re.compile(r"((bid|ask)_)?size(_\d)?|volume")
@@ -35,6 +37,8 @@ _DELETE = 3
 _CLEAR = 4
 _SNAPSHOT_FLAG = 32
 _MISSING_KEY = "market_relay_missing"
+_KNOWN_RANGES_KEY = "market_relay_known_ranges"
+_KNOWN_RANGE = re.compile(r"(\d{1,19})/(\d{1,38}(?:\.\d{1,38})?)?/(\d{1,38}(?:\.\d{1,38})?)?")
 
 
 def is_nautilus(schema: pa.Schema) -> bool:
@@ -63,14 +67,33 @@ def nautilus_table(table: RawTable, schema: pa.Schema) -> RawTable:
     header = tuple(map(_standard_column_name, names))
     container = f"NautilusTrader's {table.container}"
     missing = union(map(_parse_missing_range, metadata.get(_MISSING_KEY, "").split()))
-    return replace(
-        table, container=container, header=header, width=len(header), batches=batches, facts=facts, missing=missing
-    )
+    known_ranges = dict(map(_parse_known_range, metadata.get(_KNOWN_RANGES_KEY, "").split()))
+    converted = replace(table, container=container, header=header, width=len(header), batches=batches)
+    return replace(converted, facts=facts, missing=missing, known_ranges=known_ranges)
 
 
 def missing_ranges_to_metadata(missing: Iterable[Range]) -> dict[str, str]:
     """Return the metadata in which an export states its missing time. NautilusTrader ignores them."""
     return {_MISSING_KEY: " ".join(f"{one.start_ns}/{one.end_ns}" for one in missing)}
+
+
+def known_ranges_to_metadata(known_ranges: Mapping[int, PriceRange]) -> dict[str, str]:
+    """Return the metadata in which an export states the known range of each snapshot, by its ``ts_init``."""
+    texts = []
+    for local_ns, prices in known_ranges.items():
+        low, high = ("" if price is None else plain_text(price) for price in prices)
+        texts.append(f"{local_ns}/{low}/{high}")
+    return {_KNOWN_RANGES_KEY: " ".join(texts)} if texts else {}
+
+
+def _parse_known_range(text: str) -> tuple[int, PriceRange]:
+    found = _KNOWN_RANGE.fullmatch(text)
+    if found is None:
+        raise SettingsError(
+            f"expected TIME/LOW/HIGH in the metadata {_KNOWN_RANGES_KEY}, found {text!r:.60}; export it again"
+        )
+    low, high = (None if price is None else Decimal(price) for price in found.group(2, 3))
+    return int(found[1]), (low, high)
 
 
 def _parse_missing_range(text: str) -> Range:

@@ -23,6 +23,7 @@ def test_a_book_has_the_levels_beyond_its_known_range_as_changes():
     assert lines("book", rows) == [
         "x,AB,1,1,true,bid,1.1,2",
         "x,AB,1,1,true,ask,9,4",
+        "x,AB,1,1,false,bid,1,0",
         "x,AB,1,1,false,bid,0.8,3",
         "x,AB,2,2,false,bid,1.2,2",
         "x,AB,2,2,false,bid,0.9,3",

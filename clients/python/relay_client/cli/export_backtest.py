@@ -13,7 +13,7 @@ import click
 
 from relay.errors import PeerError, SettingsError, StorageError
 from relay.model.kinds.registry import kind_name, kind_word
-from relay.model.ranges import Range, describe, subtract
+from relay.model.ranges import Range, describe, intersect, subtract, union
 from relay.model.scaled import plain_text
 from relay.model.tickers import Ticker, parse_ticker
 from relay.model.times import format_ns
@@ -117,6 +117,8 @@ class BacktestExport:
             events.add_book(read, span)
         else:
             events.add(kind, batches)
+        if kind == "quote":
+            return union([*batches.missing, *intersect(span, events.left_out_quote_time)])
         return batches.missing
 
     def _print_summary(self, events: Events, missing: _Missing) -> None:

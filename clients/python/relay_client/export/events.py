@@ -10,6 +10,7 @@ from decimal import Decimal
 from pathlib import Path
 
 import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -18,8 +19,9 @@ from relay.model.books.updates import level_table, update_pages
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.storage import STORED_NUMBER
-from relay.model.ranges import Range
+from relay.model.ranges import Range, union
 from relay.model.tickers import Ticker
+from relay.model.times import TIME_NS_MAX
 from relay.tables.read.exchange_clock import OFFSET_MAX_NS, is_undated
 from relay.tables.rows.receipts import has_receipt
 from relay_client.common.files import write_batches
@@ -31,6 +33,7 @@ _SCALE: int = 10**STORED_NUMBER.scale
 _LEVELS = pa.schema(
     dict.fromkeys(("time_ns", "received_ns", "number", "sequence"), pa.int64())
     | {"is_snapshot": pa.bool_(), "side": pa.string(), "price": STORED_NUMBER, "amount": STORED_NUMBER}
+    | dict.fromkeys(("complete_from", "complete_to"), STORED_NUMBER)
 )
 
 
@@ -67,11 +70,20 @@ class Events:
         self._delay_sum_ns = 0.0
         self._delay_count = 0
         self._divisors = {"price": 0, "amount": 0}
+        self._left_out_quotes: list[Range] = []
+        self._left_out_since_ns: int | None = None
 
     @property
     def delay_ns(self) -> int:
         """The mean delay from exchange time to receipt, plus ``shift_ns``. It is used for rows not received live."""
         return round(self._delay_sum_ns / max(1, self._delay_count)) + self.shift_ns
+
+    @property
+    def left_out_quote_time(self) -> list[Range]:
+        """The time in which a quote held that is left out. A backtester would see the previous quote there."""
+        if self._left_out_since_ns is None:
+            return union(self._left_out_quotes)
+        return union([*self._left_out_quotes, Range(self._left_out_since_ns, TIME_NS_MAX)])
 
     def step(self, what: str, listed: str) -> Decimal:
         """Return the greatest common divisor of the listed increment and all prices or all amounts (``what``)."""
@@ -116,13 +128,25 @@ class Events:
         return rows.combine_chunks()
 
     def _drop_unusable(self, kind: str, rows: pa.Table) -> pa.Table:
-        usable = rows
+        is_usable = np.ones(len(rows), bool)
         for name in {"amount", *QUOTE_NUMBERS}.intersection(rows.column_names):
-            usable = usable.filter(pc.equal(pc.sign(usable[name]), 1))
+            is_usable &= pc.sign(rows[name]).fill_null(0).to_numpy() == 1
+        usable = rows.filter(is_usable)
         self.left_out[kind] += len(rows) - len(usable)
         if kind == "tick":
             self.without_side += usable["taker_buy"].null_count
+        if kind == "quote":
+            self._note_left_out_quotes(rows["time_ns"].to_numpy(), is_usable)
         return usable
+
+    def _note_left_out_quotes(self, times: npt.NDArray[np.int64], is_usable: npt.NDArray[np.bool_]) -> None:
+        is_change = np.diff(is_usable, prepend=self._left_out_since_ns is None)
+        for time_ns in times[is_change].tolist():
+            if self._left_out_since_ns is None:
+                self._left_out_since_ns = time_ns
+            else:
+                self._left_out_quotes.append(Range(self._left_out_since_ns, time_ns))
+                self._left_out_since_ns = None
 
     def _measure_delays(self, kind: str, rows: pa.Table) -> pa.Table:
         """Measure the delays of receipt. Return the rows with ``received_ns`` 0 where they were not received live."""

@@ -15,7 +15,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.formats.nautilus import missing_ranges_to_metadata
+from relay.files.formats.nautilus import known_ranges_to_metadata, missing_ranges_to_metadata
+from relay.files.source import PriceRange
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import decimals_needed, plain_text
@@ -67,10 +68,24 @@ def write_catalog(events: Events, instrument: Instrument, folder: Path, *, missi
         if edges := [rows["local_ns"][at].as_py() for rows in events.read(kind) for at in (0, -1)]:
             path = data / place / name / _file_name(edges[0], edges[-1])
             # Only quotes need their holes in the metadata; for the other kinds, the rows themselves show them.
-            holes = missing_ranges_to_metadata(missing_quotes) if kind == "quote" else {}
-            write_batches(_batches(events, kind, metadata | holes), path, "parquet")
+            unknown = missing_ranges_to_metadata(missing_quotes) if kind == "quote" else {}
+            if kind == "book":
+                unknown = known_ranges_to_metadata(_known_ranges(events))
+            write_batches(_batches(events, kind, metadata | unknown), path, "parquet")
     if events.counts["book"]:
         shutil.copytree(data / _FOLDERS["book"], data / _EARLIER_BOOK_FOLDER)
+
+
+def _known_ranges(events: Events) -> dict[int, PriceRange]:
+    """Return the known range of each snapshot that has one, by its local time. The rows cannot state it."""
+    ends = ["complete_from", "complete_to"]
+    is_bounded = pc.field("is_snapshot") & (pc.field(ends[0]).is_valid() | pc.field(ends[1]).is_valid())
+    found: dict[int, PriceRange] = {}
+    for rows in events.read("book"):
+        snapshots = pa.table(rows).filter(is_bounded).group_by(["local_ns", *ends], use_threads=False).aggregate([])
+        for row in snapshots.to_pylist():
+            found[row["local_ns"]] = row["complete_from"], row["complete_to"]
+    return found
 
 
 def _expiry(instrument: Instrument) -> str:

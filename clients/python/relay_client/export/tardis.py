@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal
-from itertools import chain, groupby, islice
+from itertools import groupby, islice
 from typing import Any
 
 import pyarrow as pa
@@ -99,20 +99,26 @@ def _iter_book_levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
     """Yield every received level.
 
     The format cannot state the price range in which a book is complete. So a snapshot's levels outside that range
-    follow as updates, as in Tardis's own files, and the snapshot covers exactly the complete range.
+    follow as updates, and the snapshot covers exactly the complete range. The first updates repeat the level at each
+    end of that range, which changes no book, and shows an import where the range ends.
     """
     local_us = 0
     for (time_us, received_us, is_snapshot), rows in groupby(_iter_row_dicts(batches), _update_key):
         # Make the local time strictly increasing, because readers sort and group rows by it, and updates that were
         # buffered for a snapshot arrived before that snapshot.
         local_us = max(received_us, local_us + 1)
+        ends = []
         beyond = []
-        for side, price, amount, is_known in chain.from_iterable(map(_row_levels, rows)):
-            if is_snapshot and not is_known:
-                beyond.append((time_us, local_us, False, side, price, amount))
-            else:
-                yield time_us, local_us, is_snapshot, side, price, amount
-        yield from beyond
+        for row in rows:
+            if is_snapshot:
+                ends = list(_levels_at_range_ends(row))
+            for side, price, amount, is_known in _row_levels(row):
+                if is_snapshot and not is_known:
+                    beyond.append((side, price, amount))
+                else:
+                    yield time_us, local_us, is_snapshot, side, price, amount
+        for side, price, amount in (*ends, *beyond):
+            yield time_us, local_us, False, side, price, amount
 
 
 def _update_key(row: dict[str, Any]) -> tuple[int, int, bool]:
@@ -126,6 +132,15 @@ def _row_levels(row: dict[str, Any]) -> Iterator[tuple[str, Decimal, Decimal, bo
         for price, amount in zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True):
             is_known = known[0] <= price <= known[1]
             yield side, from_scaled(price, row["price_decimals"]), from_scaled(amount, row["amount_decimals"]), is_known
+
+
+def _levels_at_range_ends(row: dict[str, Any]) -> Iterator[tuple[str, Decimal, Decimal]]:
+    """Yield the side, price and amount at each end of a snapshot's range. The amount is 0 if no level is there."""
+    for side, price in (("bid", row["complete_from"]), ("ask", row["complete_to"])):
+        if price is not None:
+            amounts = dict(zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True))
+            amount = from_scaled(amounts.get(price, 0), row["amount_decimals"])
+            yield side, from_scaled(price, row["price_decimals"]), amount
 
 
 def _iter_row_dicts(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, Any]]:

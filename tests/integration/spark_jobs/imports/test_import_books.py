@@ -2,6 +2,7 @@
 
 import gzip
 import json
+from bisect import bisect_right
 from decimal import Decimal
 
 import pyarrow.parquet as pq
@@ -10,10 +11,13 @@ import tomlkit
 from click.testing import CliRunner
 
 from relay.errors import SettingsError
+from relay.model.books.updates import update_pages
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.tables.reader import open_tables
+from relay_client.common.files import write_batches
+from relay_client.export.tardis import tardis_batches
 from spark_jobs import cli
 from spark_jobs.imports.cli import command
 from spark_jobs.upkeep.deletion.cli import command as delete_command
@@ -351,6 +355,33 @@ def test_levels_outside_the_snapshot_of_a_binance_file_are_not_known(lake):
     assert "outside the known range" in json.dumps(report)
 
 
+@pytest.mark.parametrize(
+    "prices",
+    [[*range(2_000, 1_000, -1), 50, 7], [*range(2_000, 1_500, -1), *range(1_499, 1_000, -1), 1_500, 50, 7]],
+    ids=["appended", "one of them within the range"],
+)
+def test_updates_that_tardis_has_merged_into_a_snapshot_do_not_extend_its_range(lake, prices):
+    lake.increments([*((0, 0, f"true,bid,{price},1") for price in prices), (2, 2, "false,bid,2000,2")])
+    [book] = lake.books(BTC, [(T0_US + 10**6) * 1_000])
+    assert book.complete_range == (1_001, None)
+    assert [level.price for level in book.bids_beyond] == [50, 7]
+
+
+@pytest.mark.parametrize(("known", "low"), [(["true,bid,10,1"], 10), ([], 20)])
+def test_levels_beyond_a_snapshot_at_its_instant_show_that_it_is_cut(lake, known, low):
+    """As the exports of 0.6.0 have them."""
+    rows = [(0, 0, rest) for rest in (*known, "true,ask,20,1", "false,bid,5,1")]
+    lake.increments([*rows, (2, 2, "false,bid,4,1")])
+    [book] = lake.books(BTC, [(T0_US + 10**6) * 1_000])
+    assert (book.complete_range, book.bids_beyond) == ((low, None), [(5, 1)])
+
+
+def test_a_change_at_the_time_of_a_snapshot_leaves_a_thin_book_whole(lake):
+    rows = [(0, 0, "true,bid,10,1"), (0, 0, "false,bid,10,2"), (0, 0, "false,bid,5,1"), (2, 2, "false,bid,4,1")]
+    lake.increments(rows)
+    assert lake.bids(2) == [[10, 5, 4]]
+
+
 def test_the_prices_that_the_market_has_passed_through_become_known(lake):
     rows = [(0, 0, f"true,bid,{price},1") for price in range(100, 70, -1)]
     rows += [(1, 1, f"false,bid,{price},0") for price in range(71, 101)]
@@ -358,6 +389,31 @@ def test_the_prices_that_the_market_has_passed_through_become_known(lake):
     rows += [(2, 2, rest) for rest in ("false,ask,60,0", "false,ask,66,1", "false,bid,65,1", "false,bid,60,1")]
     lake.increments([*rows, (3, 3, "false,bid,64,1")])
     assert lake.bids(1, 2, 3) == [[], [65, 60], [65, 64, 60]]
+
+
+@pytest.mark.ci
+def test_the_known_best_levels_of_a_real_book_in_tardis_format_are_those_of_the_exchanges_quotes(lake, recorded_data):
+    """The price leaves the snapshot, so this also checks the prices that become known as the market passes them."""
+    copy = "COPY/USDT.BINANCE"
+    lake.load(recorded_data / "books" / "binance-spot-btcusdt-2024.gz")
+    snapshot = open_tables(lake.settings).snapshot(BOOK)
+    times = sorted(set(lake.rows(BOOK, BTC)["time_ns"].to_pylist()))
+    pages = update_pages(lambda span, columns: snapshot.page(BTC, span, 1_000, columns), Range(times[0], times[-1] + 1))
+    updates = (rows for page, _, _ in pages for rows in page.to_batches())
+    path = lake.folder / "book.csv"
+    write_batches(tardis_batches("book", updates, exchange="binance", symbol="COPYUSDT"), path, "csv")
+    lake.load(path, "--ticker", copy)
+
+    quotes = lake.rows(QUOTE, BTC).sort_by("number").to_pydict()
+    pairs = zip(lake.books(BTC, times, 1), lake.books(copy, times, 1), strict=True)
+    known = [(original, book) for original, book in pairs if book and book.is_complete]
+    assert any(not original.is_complete for original, _ in known)
+    for original, book in known:
+        if at := bisect_right(quotes["sequence"], original.sequence):
+            assert (book.bids[0].price, book.asks[0].price) == (
+                quotes["bid_price"][at - 1],
+                quotes["ask_price"][at - 1],
+            )
 
 
 def test_one_timestamp_ahead_of_time_in_a_file_moves_no_other_row(lake):
