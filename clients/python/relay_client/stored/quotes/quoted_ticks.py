@@ -37,6 +37,7 @@ __all__ = [
     "join_quotes_to_batches",
     "join_quotes_to_ticks",
     "look_up_quotes_with_retry",
+    "open_join",
     "open_quote_sources",
 ]
 
@@ -91,6 +92,14 @@ def join_quotes_to_batches(
             text = f"the quotes of {join.mid_of} are missing in {describe(holes)}; without a book, markouts are null"
             batches = replace(batches, warning="; ".join(filter(None, [batches.warning, text])))
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
+
+
+def open_join(
+    context: ClientContext, ticker: str, span: Range, join: QuoteJoin, *, timeout_s: float | None
+) -> Flow[Callable[[pa.Table], pa.Table]]:
+    """Return a function that adds the columns of a join to trades of a range, which must ascend in time."""
+    markets = yield from _quote_sources(context, ticker, span, join, timeout_s)
+    return partial(_join_quotes, join=join, markets=markets)
 
 
 def _with_quotes(
