@@ -15,7 +15,7 @@ from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.verify.daily import DailyVerification
-from spark_jobs.verify.recent_quotes import RecentQuoteCheck
+from spark_jobs.verify.recent import RecentChecks
 
 __all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "maintain_once", "print_plan", "run_maintenance_loop"]
 
@@ -63,7 +63,7 @@ class MaintenanceThread:
         self._runner = MaintenanceRunner(settings, counters)
         self._schedule = WorkSchedule(settings)
         self._verification = DailyVerification(settings, counters, now_s=time.time())
-        self._quotes = RecentQuoteCheck(settings.tables(), counters, now_ns=time.time_ns())
+        self._recent = RecentChecks(settings.tables(), counters, now_ns=time.time_ns())
         self._counters = counters
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name=MAINTENANCE, daemon=True)
@@ -71,7 +71,7 @@ class MaintenanceThread:
 
     def warnings(self) -> list[str]:
         """Return the warnings of maintenance and daily verification, for ``relay status``."""
-        return [*self._runner.warnings, *self._verification.warnings]
+        return [*self._runner.warnings, *self._verification.warnings, *self._recent.warnings]
 
     def close(self) -> None:
         """Stop the thread, abandoning any group of files that is being rewritten."""
@@ -88,7 +88,7 @@ class MaintenanceThread:
             # one.
             pa.default_memory_pool().release_unused()
             self._verification.poll(time.time())
-            self._check_quotes()
+            self._recent.poll(time.time_ns(), stopping=self._closing)
             now_s = time.monotonic()
             if now_s < due_s and not (now_s >= urgent_s and self._runner.is_disk_full()):
                 continue
@@ -100,13 +100,7 @@ class MaintenanceThread:
             due_s = time.monotonic() + interval_s
             urgent_s = time.monotonic() + _FULL_DISK_EVERY_S
         self._runner.close()
-
-    def _check_quotes(self) -> None:
-        try:
-            self._quotes.poll(time.time_ns(), stopping=self._closing)
-        except Exception as error:  # noqa: BLE001 - a damaged file must not end the thread
-            self._counters.add("maintenance.failures")
-            _LOG.warning("maintenance_failed", step="quotes", error=f"{type(error).__name__}: {error}"[:500])
+        self._recent.close()
 
 
 def run_maintenance_loop(settings: JobSettings, *, stopping: threading.Event) -> int:

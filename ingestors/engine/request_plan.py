@@ -29,7 +29,7 @@ class Need(Enum):
     FETCH = "fetch"
     """The answer will still be there later: history, gap fills, market lists."""
     SPARE = "spare"
-    """An optional request: a standby's snapshot, or a deeper snapshot of a quiet book."""
+    """An optional request: a standby's snapshot, a deeper snapshot of a quiet book, or the candles of a check."""
 
 
 _SHARES = {Need.FEED: 10, Need.WITNESS: 4, Need.POLL: 6, Need.FETCH: 2, Need.SPARE: 1}

@@ -20,6 +20,7 @@ __all__ = [
     "has_local_numbers",
     "is_inverse_future",
     "market_of_venue",
+    "may_have_local_numbers",
     "native_symbols",
     "sends_no_time",
     "tardis_venue_name",
@@ -49,6 +50,11 @@ def has_aggregate_ids(venue: str) -> bool:
 def has_local_numbers(ticker: str) -> bool:
     """Return whether a market's feed is known to number its trades itself, and to keep their ids as a column."""
     return _group_of(ticker) in facts_of(ticker).local_numbers
+
+
+def may_have_local_numbers(ticker: str) -> bool:
+    """Return :func:`has_local_numbers`, and True for an exchange without an adapter, whose feed goes through ccxt."""
+    return has_local_numbers(ticker) or ticker.rpartition(".")[2] not in EXCHANGES
 
 
 def sends_no_time(ticker: Ticker, kind: str) -> bool:

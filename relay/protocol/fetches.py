@@ -25,14 +25,16 @@ class FetchPriority(IntEnum):
     """A few pages that nobody waits for, such as a recording's bars or funding."""
     BACKFILL = 5
     """A recording's past trades or books."""
+    CHECK = 6
+    """The candles that recorded trades are compared with. They get only spare slots and requests."""
 
     @classmethod
     def from_wire(cls, number: int) -> FetchPriority:
         """Return the priority of a DataRequest. A manager before 0.7.0 sends none."""
-        return cls(number) if cls.REPAIR <= number <= cls.BACKFILL else cls.REQUEST
+        return cls(number) if cls.REPAIR <= number <= cls.CHECK else cls.REQUEST
 
 
-RUNNING_MIN = dict.fromkeys(FetchPriority, 1) | {FetchPriority.REQUEST: 3}
+RUNNING_MIN = dict.fromkeys(FetchPriority, 1) | {FetchPriority.REQUEST: 3, FetchPriority.CHECK: 0}
 """How many fetches of each priority an exchange can always run, on reserved slots if the others are busy.
 
 A request that looks short may take minutes, as bars that are built from trades do. So several of them can run.

@@ -9,7 +9,7 @@ from relay.errors import PeerError
 from relay.model.books.validity import DELISTED
 from relay.model.kinds.feeds import market_fault
 from relay.model.kinds.registry import KINDS, TICK, kind_word, series_kind
-from relay.model.periods import SECOND_NS, WANTED_PERIODS_MAX, check_bar_count, check_period
+from relay.model.periods import HOUR_NS, SECOND_NS, WANTED_PERIODS_MAX, check_bar_count, check_period
 from relay.model.tickers import check_ticker_pattern
 from relay.model.times import check_time_ns, format_ns
 from relay.protocol.codes import ErrorCode
@@ -19,6 +19,8 @@ from relay.protocol.v1.work_pb2 import ChannelChange
 
 __all__ = [
     "BARS",
+    "CHECK_PERIOD_SECONDS",
+    "CHECK_REACH_NS",
     "EXPIRED",
     "FEED_STARTING",
     "FROM_SETTINGS",
@@ -41,6 +43,10 @@ __all__ = [
 
 BARS = "ohlc"
 """The name for bars where a data kind is expected."""
+CHECK_PERIOD_SECONDS = 60
+"""The period of the candles that recorded trades with local numbers are checked against."""
+CHECK_REACH_NS = 2 * HOUR_NS
+"""How far back such a check catches up. One page has that many candles at most exchanges."""
 EXPIRED = "the contract has expired"
 FEED_STARTING = "starting"
 """A feed's status text until its attempt has reported whether it works."""

@@ -73,6 +73,7 @@ class CheckResult:
         basis: a fingerprint of the witness's data. The check is repeated when it changes.
         moved: is set if all differences cancel over neighboring minutes.
         original: the result before its differences were attributed to a probable convention.
+        agreed_minutes: how many minutes with trades equal their candles; 0 in verdicts from before 0.7.0.
     """
 
     witness: str
@@ -86,6 +87,7 @@ class CheckResult:
     basis: str = ""
     moved: MovedVolume | None = None
     original: CheckResult | None = None
+    agreed_minutes: int = 0
 
     @classmethod
     def skipped(cls, witness: str, reason: str, *, is_independent: bool = True) -> CheckResult:
@@ -175,6 +177,7 @@ class CheckResult:
             fields.get("basis", ""),
             MovedVolume(*(moved[name] for name in MovedVolume.__slots__)) if moved else None,
             cls.of_dict(original) if original else None,
+            fields.get("agreed_minutes", 0),
         )
 
 

@@ -8,12 +8,13 @@ from functools import cached_property
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyiceberg.expressions import AlwaysTrue, BooleanExpression
+from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.table import Table
 
 from relay.model.kinds.kind import Kind
 from relay.model.market_names import matches_search
 from relay.model.ranges import Range, intersect
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import BARS
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
@@ -23,9 +24,11 @@ from relay.tables.filters import (
     bars_coverage_filter,
     bars_filter,
     coverage_filter,
+    equal_filter,
     jobs_filter,
     markets_filter,
     multi_ticker_bars_filter,
+    since_filter,
     ticker_bars_filter,
     tickers_filter,
     union,
@@ -41,6 +44,7 @@ from relay.tables.rows.coverage import (
     SERIES_FIELDS,
     UNPROVEN_FIELDS,
     SeriesCoverage,
+    coverage_by_series,
     coverage_row,
     premature_ranges,
     series_coverage,
@@ -97,6 +101,13 @@ class LocalTableReader(FeedReads, TableReader):
     def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage:
         rows = self._coverage_rows(coverage_filter(ticker, period_seconds, within), SERIES_FIELDS)
         return series_coverage(rows, period_seconds, within)
+
+    def coverage_by_ticker(self, period_seconds: int, *, since_ns: int) -> dict[str, SeriesCoverage]:
+        """Return :meth:`series_coverage` of each ticker that has any from a time on, from one scan."""
+        matching = And(equal_filter("period_seconds", period_seconds), since_filter("covered_to", since_ns))
+        rows = self._coverage_rows(matching, ("ticker", "period_seconds", *SERIES_FIELDS))
+        found = coverage_by_series(rows, Range(since_ns, TIME_NS_MAX))
+        return {ticker: coverage for (ticker, _), coverage in found.items()}
 
     def premature_ranges(self, *, settling_seconds: int | None = None) -> Sequence[PrematureRange]:
         return premature_ranges(self._coverage_rows(AlwaysTrue(), PREMATURE_FIELDS), settling_seconds=settling_seconds)
@@ -183,6 +194,15 @@ class LocalTableReader(FeedReads, TableReader):
                 return OHLC_COLUMNS.empty_table()
             bars = _bars(table, bars_filter(ticker, period_seconds, within), _snapshot_id_to_read(table, snapshot_id))
         return bars if limit is None else bars.slice(0, limit)
+
+    def read_bars_of(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
+        """Return the bars of some tickers by ticker and start, from one scan."""
+        with storage_errors("reading market.ohlc"):
+            if (table := open_table(self._catalog.current(), OHLC_TABLE)) is None:
+                return OHLC_COLUMNS.empty_table()
+            scan = table.scan(row_filter=multi_ticker_bars_filter(tickers, period_seconds, within))
+            bars = read_scan(scan, OHLC_COLUMNS, order_by="start")
+        return bars.sort_by([("ticker", "ascending"), ("start", "ascending")])
 
     def bar_fetches(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
         """Return whether and when the bars of some tickers were fetched, by start, from one scan."""

@@ -31,6 +31,7 @@ from relay.manager.service import ManagerService
 from relay.manager.settings import ManagerSettings
 from relay.manager.workers import SerialQueue
 from relay.model.kinds.registry import KINDS
+from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.envelope import encode
 from relay.protocol.stamps import Stamper
@@ -44,6 +45,7 @@ from tests.simulation.scheduler import MS, SECOND, Host, Pipe, Process
 from tests.simulation.storage import LogClient
 from tests.support.feeds.in_memory import NullSink
 from tests.support.store_memory import MemoryJobStore
+from tests.support.stored.tables import coverage_row
 
 RECORDED_KINDS = ("tick", "book", "quote")
 HANDOVER = 90 * SECOND
@@ -437,6 +439,11 @@ class Ingestor:
         if request.type == DataRequest.PAST:
             exchange = self._world.exchanges[request.ticker.rpartition(".")[2]]
             return await fetch_past(exchange, request, LogClient(self._world.log, self.process), self.process.clock)
+        if request.type == DataRequest.HISTORICAL:
+            asked = Range(request.historical.start_time, request.historical.end_time)
+            row = coverage_row(request.job_id, asked, attempt=request.attempt, ticker=request.ticker)
+            self._world.tables.commit(row, with_bars=False)
+            return JobResult(True, 0)
         exchange = self._world.exchanges[request.ticker]
         await asyncio.sleep(exchange.rest_latency / SECOND)
         if exchange.is_rest_down:

@@ -126,6 +126,7 @@ class Job:
         data_kind: the data kind to fetch, for PAST and PAST_COST.
         expected_ns: for PAST, when a source is expected to publish more of the missing time. Never stored.
         is_repair: it fetches time that a recorded feed has missed. Never stored.
+        is_check: it fetches candles only to check recorded trades. Never stored.
     """
 
     job_id: str
@@ -161,6 +162,7 @@ class Job:
     data_kind: str = ""
     expected_ns: int = 0
     is_repair: bool = False
+    is_check: bool = False
 
     @property
     def bars(self) -> int:
@@ -192,6 +194,8 @@ class Job:
         """Its priority, by who wants it and how long it will probably take."""
         if self.is_repair:
             return FetchPriority.REPAIR
+        if self.is_check:
+            return FetchPriority.CHECK
         if self.ends_on_completion:
             return FetchPriority.REQUEST
         is_dense = self.data_kind in KINDS and not KINDS[self.data_kind].no_feed

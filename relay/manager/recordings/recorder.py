@@ -14,6 +14,7 @@ from relay.manager.engine.exchange_schedule import is_due
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.recordings.engine.backfills import Backfill, unfinished_backfills
 from relay.manager.recordings.engine.change_notices import ChangeNotices
+from relay.manager.recordings.engine.listings import first_listings, since_listing
 from relay.manager.recordings.engine.lost_time import LostTimeNotifier
 from relay.manager.recordings.engine.reconciler import FeedVersions, Reconciler
 from relay.manager.recordings.engine.recording_events import id_restart_events
@@ -26,6 +27,7 @@ from relay.manager.workers import SerialQueue
 from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS, align_down_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import live_kinds, set_series_since, since_by_series
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
@@ -63,7 +65,11 @@ One recording takes less than 840 kB, and a frame holds a megabyte.
 
 
 class RecorderReads:
-    """The recorder's table reads. They run only on its worker queue."""
+    """The recorder's table reads. They run only on its worker queue.
+
+    Attributes:
+        listed_ns: by ticker, the first listing time that the exchange has stated, as of the last :meth:`markets`.
+    """
 
     def __init__(self, task_queue: SerialQueue, open_tables: Callable[[], TableReader]) -> None:
         self.task_queue = task_queue
@@ -71,12 +77,17 @@ class RecorderReads:
         self._tables: TableReader | None = None
         self._markets: tuple[ActiveMarkets, EndedMarkets] = {}, {}
         self._markets_snapshot_id = 0
+        self.listed_ns: Mapping[str, int] = {}
 
     def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
         tables = self._table_reader()
         if self._markets_snapshot_id and tables.markets(limit=1)[1] == self._markets_snapshot_id:
             return self._markets
-        listed, self._markets_snapshot_id = tables.markets(limit=_MARKETS_MAX)
+        listed, snapshot_id = tables.markets(limit=_MARKETS_MAX)
+        if any(one.listed_at for one in listed):
+            # The list has only each symbol's present life, so the first states are read too.
+            self.listed_ns = first_listings([*listed, *tables.markets_at(TIME_NS_MAX)])
+        self._markets_snapshot_id = snapshot_id
         # An alias would record the same trades a second time.
         markets = [one for one in listed if not one.alias_of]
         active = {
@@ -364,6 +375,7 @@ class Recorder:
         # Without versions every series is read, and that read reports the error if it lasts.
         versions = {} if isinstance(result, RelayError) else result
         requirements = required_ranges_of(self.recordings.entries.values(), now_ns=now_ns)
+        requirements = since_listing(requirements, self._reads.listed_ns)
         if questions := self._reconciler.questions(requirements, versions, now_ns=now_ns):
             done = partial(self._on_stored, self._version, requirements, questions)
             self._reads.task_queue.submit(partial(self._reads.stored, questions), done)

@@ -93,7 +93,9 @@ def check_against_candles(
         _without_block_trades(pairs, details), found
     )
     moved = MovedVolume(float(cancellation.share), cancellation.is_proved) if cancellation else None
-    return CheckResult(CANDLES, tuple(checked), differences, moved=moved)
+    traded = {pair.start_ns for pair in pairs if pair.made and own.start_ns <= pair.start_ns < own.end_ns}
+    agreed = len(traded - {one.start_ns for one in found})
+    return CheckResult(CANDLES, tuple(checked), differences, moved=moved, agreed_minutes=agreed)
 
 
 def index_bars_by_start(candles: pa.Table) -> dict[int, Bar]:

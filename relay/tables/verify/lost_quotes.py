@@ -6,7 +6,7 @@ left out a change, unless a later quote precedes the update.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,11 +15,13 @@ import pyarrow.compute as pc
 
 from relay.model.exchanges import facts_of
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
+from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.verify.quote_tolerances import LASTING_NS, SKEW_NS, UPDATES_MIN
 from relay.tables.verify.votes import floats
 
-__all__ = ["BOOK_COLUMNS", "QUOTE_COLUMNS", "LostQuoteFinder"]
+__all__ = ["BOOK_COLUMNS", "QUOTE_COLUMNS", "ComparedQuotes", "LostQuoteFinder"]
 
 _KEY_COLUMNS = ("ticker", "number", "time_ns", "sequence")
 QUOTE_COLUMNS = (*_KEY_COLUMNS, "received_ns", *QUOTE_NUMBERS)
@@ -33,7 +35,9 @@ _USUAL_SHARE_MAX = 0.05
 """If more of a market's quotes than both of these are contradicted, its channels follow a rule that we do not know."""
 
 _QUOTE = np.dtype([*((name, np.int64) for name in QUOTE_COLUMNS[1:5]), *((name, np.float64) for name in QUOTE_NUMBERS)])
-_UPDATE = np.dtype([("time_ns", np.int64), ("sequence", np.int64)])
+_UPDATE = np.dtype([(name, np.int64) for name in _KEY_COLUMNS[1:]])
+_WAITING_MAX = 20_000
+"""The most quotes of a market that wait for its book's updates."""
 
 
 class _Levels(NamedTuple):
@@ -49,65 +53,118 @@ class _Levels(NamedTuple):
         return _Levels(self.update[own] - rows.start, self.prices[own], self.amounts[own])
 
 
-class _Open(NamedTuple):
-    """A market's last quote, and some updates that contradict it. Only the next quote shows if they count."""
+class ComparedQuotes(NamedTuple):
+    """The times between consecutive quotes in which their unbroken book agrees, and those in which others were lost."""
 
-    quote: Any
+    agreeing: list[Range]
+    lost: list[Range]
+
+
+@dataclass(slots=True)
+class _Market:
+    """What one market's next rows are compared with.
+
+    Attributes:
+        quotes: the last one that the book has reached, and all later ones.
+        updates: some that contradict the last quote. Only the next quote shows if they count.
+        book_ends: the first row and the last update of the book's newest run.
+        book_number: the number of that run's last row.
+    """
+
+    quotes: Any
     updates: Any
+    book_ends: Any
+    book_number: int = -1
+
+    def add_book_rows(self, rows: Any, is_update: Any) -> Any:
+        """Return the first row and the last update of each run, with the one that was open."""
+        runs = list(self.book_ends)
+        is_first = np.diff(rows["number"], prepend=self.book_number) != 1
+        for own in filter(len, np.split(np.arange(len(rows)), np.flatnonzero(is_first))):
+            if is_first[own[0]]:
+                runs.append(rows[[own[0], own[0]]])
+            for last in own[is_update[own]][-1:]:
+                runs[-1][1] = rows[last]
+            self.book_number = int(rows["number"][own[-1]])
+        ends = np.array(runs, _UPDATE).reshape(-1, 2)
+        self.book_ends = ends[-1:].copy()
+        return ends
 
 
 class LostQuoteFinder:
-    """Takes the rows of consecutive times, and remembers each market's last quote."""
+    """Takes the rows of consecutive times."""
 
     def __init__(self) -> None:
-        self._open: dict[str, _Open] = {}
+        self._markets: dict[str, _Market] = {}
 
-    def add(self, quotes: pa.Table, books: pa.Table) -> dict[str, list[Range]]:
-        """Return by ticker the times between two consecutive quotes in which others were lost.
+    def knows(self, ticker: str) -> bool:
+        """Return whether a market has had quotes, so that its book matters even while they are silent."""
+        return ticker in self._markets
+
+    def add(self, quotes: pa.Table, books: pa.Table) -> dict[str, ComparedQuotes]:
+        """Return by ticker what these rows have decided.
 
         Args:
             quotes, books: the rows of one time, sorted by ticker and time.
         """
-        books = books.filter(pc.equal(books["kind"], "DELTA"))
+        books = books.filter(pc.not_equal(books["kind"], "INVALID"))
+        is_delta = pc.equal(books["kind"], "DELTA").to_numpy()
         all_quotes = _records(quotes, _QUOTE)
-        all_updates = _records(books, _UPDATE)
-        bids = _levels(books, "bid")
-        asks = _levels(books, "ask")
-        quote_rows = dict(_rows_by_ticker(quotes))
-        update_rows = dict(_rows_by_ticker(books))
+        all_rows = _records(books, _UPDATE)
+        bids = _levels(books, "bid", is_delta)
+        asks = _levels(books, "ask", is_delta)
+        quote_rows = dict(rows_by_ticker(quotes))
+        book_rows = dict(rows_by_ticker(books))
         found = {}
-        for ticker in quote_rows.keys() | (update_rows.keys() & self._open.keys()):
-            rows = update_rows.get(ticker, slice(0, 0))
+        for ticker in quote_rows.keys() | book_rows.keys():
+            rows = book_rows.get(ticker, slice(0, 0))
             own = all_quotes[quote_rows.get(ticker, slice(0, 0))]
-            if lost := self._add_market(ticker, own, all_updates[rows], bids.of_rows(rows), asks.of_rows(rows)):
-                found[ticker] = lost
+            compared = self._add_market(ticker, own, all_rows[rows], bids.of_rows(rows), asks.of_rows(rows))
+            if compared.agreeing or compared.lost:
+                found[ticker] = compared
         return found
 
-    def _add_market(self, ticker: str, quotes: Any, updates: Any, bids: _Levels, asks: _Levels) -> list[Range]:
-        earlier = self._open.pop(ticker, _Open(quotes[:0], updates[:0]))
-        quotes = np.concatenate([earlier.quote, quotes])
+    def _add_market(self, ticker: str, quotes: Any, rows: Any, bids: _Levels, asks: _Levels) -> ComparedQuotes:
+        market = self._markets.setdefault(ticker, _Market(quotes[:0], rows[:0], rows[:0].reshape(0, 2)))
+        is_update = np.bincount(np.append(bids.update, asks.update), minlength=len(rows)) > 0
+        runs = market.add_book_rows(rows, is_update)
+        quotes = np.concatenate([market.quotes, quotes])
         key = "sequence" if facts_of(ticker).has_shared_sequences else "time_ns"
         is_dated = (quotes["time_ns"] != quotes["received_ns"]).any()
-        if (key == "time_ns" and not is_dated) or not quotes[key].all():
-            return []
+        if not len(quotes) or (key == "time_ns" and not is_dated) or not quotes[key].all():
+            market.quotes = quotes[:0]
+            market.updates = rows[:0]
+            return ComparedQuotes([], [])
         quotes = quotes[np.argsort(quotes[key], kind="stable")]
-        places = quotes[key].searchsorted(updates[key], "right") - 1
+        places = quotes[key].searchsorted(rows[key], "right") - 1
         is_wrong = _contradicts(bids, quotes, places, "bid") | _contradicts(asks, quotes, places, "ask")
-        still_open = earlier.updates[quotes[key].searchsorted(earlier.updates[key], "right") == 1]
-        wrong = np.concatenate([still_open, updates[is_wrong & (places >= 0)]])
+        still_open = market.updates[quotes[key].searchsorted(market.updates[key], "right") == 1]
+        wrong = np.concatenate([still_open, rows[is_wrong & (places >= 0)]])
+        reached = quotes[key].searchsorted(runs[key].max(initial=0), "right") - 1
+        reached = max(0, reached, len(quotes) - _WAITING_MAX)
         places = quotes[key].searchsorted(wrong[key], "right") - 1
-        is_open = places == len(quotes) - 1
-        self._open[ticker] = _Open(quotes[-1:].copy(), _thinned(wrong[is_open]))
+        is_open = places >= reached
+        market.quotes = quotes[reached:].copy()
+        market.updates = _thinned(wrong[is_open])
         places = places[~is_open]
         if key == "time_ns":
             places = _lasting(places, wrong["time_ns"][~is_open], quotes["time_ns"])
-        places = np.unique(places)
-        places = places[quotes["number"][places + 1] == quotes["number"][places] + 1]
-        if len(places) > max(_USUAL_LOSSES_MAX, _USUAL_SHARE_MAX * len(quotes)):
-            return []
-        times = quotes["time_ns"]
-        pairs = zip((times[places] + 1).tolist(), times[places + 1].tolist(), strict=True)
-        return [Range(start_ns, end_ns) for start_ns, end_ns in pairs if start_ns < end_ns]
+        return _judge(quotes[: reached + 1], places, runs, key)
+
+
+def _judge(quotes: Any, contradicted: Any, runs: Any, key: str) -> ComparedQuotes:
+    """Judge the time from each quote to the next, given the places of the contradicted ones and the book's runs."""
+    is_consecutive = np.diff(quotes["number"]) == 1
+    is_lost = is_consecutive & (np.bincount(contradicted, minlength=len(is_consecutive)) > 0)
+    if is_lost.sum() > max(_USUAL_LOSSES_MAX, _USUAL_SHARE_MAX * len(quotes)):
+        return ComparedQuotes([], [])
+    has_book = np.zeros(len(is_consecutive), bool)
+    for first, last in runs[key]:
+        has_book |= (quotes[key][:-1] >= first) & (quotes[key][1:] <= last)
+    starts = quotes["time_ns"][:-1]
+    ends = quotes["time_ns"][1:]
+    agreeing = RangeArray(starts, ends)[is_consecutive & has_book & ~is_lost]
+    return ComparedQuotes(list(agreeing.united()), list(RangeArray(starts + 1, ends)[is_lost].united()))
 
 
 def _contradicts(levels: _Levels, quotes: Any, places: Any, side: str) -> Any:
@@ -142,7 +199,11 @@ def _records(rows: pa.Table, form: np.dtype[Any]) -> Any:
     return records
 
 
-def _levels(books: pa.Table, side: str) -> _Levels:
+def _levels(books: pa.Table, side: str, is_delta: Any) -> _Levels:
+    """Return the levels of the deltas. Those of whole books are not even unpacked."""
+    deltas = np.flatnonzero(is_delta)
+    names = f"{side}_prices", f"{side}_amounts", "price_decimals", "amount_decimals"
+    books = books.select(names).filter(is_delta)
     counts = pc.list_value_length(books[f"{side}_prices"]).to_numpy()
     update = np.arange(len(books)).repeat(counts)
 
@@ -150,12 +211,4 @@ def _levels(books: pa.Table, side: str) -> _Levels:
         scales = 10.0 ** books[f"{what}_decimals"].to_numpy()
         return pc.list_flatten(books[f"{side}_{what}s"]).to_numpy() / scales[update]
 
-    return _Levels(update, numbers("price"), numbers("amount"))
-
-
-def _rows_by_ticker(rows: pa.Table) -> Iterator[tuple[str, slice]]:
-    runs = pc.run_end_encode(rows["ticker"].combine_chunks())
-    start = 0
-    for ticker, end in zip(runs.values.to_pylist(), runs.run_ends.to_pylist(), strict=True):
-        yield ticker, slice(start, end)
-        start = end
+    return _Levels(deltas[update], numbers("price"), numbers("amount"))

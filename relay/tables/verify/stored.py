@@ -27,6 +27,8 @@ from relay.tables.errors import DamagedFileError
 from relay.tables.filters import equal_filter, overlap_filter, tickers_filter
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.schema import VERDICTS_COLUMNS, VERDICTS_TABLE, conform_to_schema
+from relay.tables.verify.findings import findings_of
+from relay.tables.verify.marks import Finding, has_marks, store_findings, withdraw_marks
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["VerdictWriter", "read_verdicts", "withdraw_verdicts"]
@@ -72,7 +74,7 @@ def read_verdicts(
 def withdraw_verdicts(
     catalog: Catalog, within: Range, changed: Callable[[str, str], Sequence[Range]], *, is_deleted: bool = False
 ) -> None:
-    """Withdraw the verdicts on rows that are about to change.
+    """Withdraw the verdicts and marks on rows that are about to change.
 
     Args:
         changed: given a ticker and a kind, returns the time that changes. All of it lies ``within``.
@@ -98,6 +100,7 @@ def withdraw_verdicts(
         if old:
             FileChange(new, old).commit(table, {})
 
+    withdraw_marks(catalog, within.start_ns, changed)
     with storage_errors("reading market.verdicts"):
         table = open_table(catalog, VERDICTS_TABLE)
         if table is None or not plan_files(table.scan(overlap_filter(within))):
@@ -115,9 +118,28 @@ class VerdictWriter:
 
     def store(self, verdicts: Sequence[VerifiedDay]) -> None:
         """Replace the stored verdicts on these whole days. A series without rows on that day loses its verdict."""
+        # The marks go first, because a day that has its verdicts is not verified again.
+        self.store_findings(list(findings_of(verdicts)))
         now_ns = time.time_ns()
         for day in sorted({one.span for one in verdicts}):
             _store_day(self._catalog, day, [replace(one, verified_at_ns=now_ns) for one in verdicts if one.span == day])
+
+    def store_findings(self, findings: Sequence[Finding]) -> None:
+        """Change the grades of some series."""
+        store_findings(self._catalog, findings)
+
+    def mark_earlier_verdicts(self, is_stopping: Callable[[], bool]) -> None:
+        """Store the marks of the verdicts that a release before 0.7.0 has left, unless there are marks already."""
+        if has_marks(self._catalog):
+            return
+        findings: list[Finding] = []
+        with storage_errors("reading market.verdicts"):
+            table = existing_table(self._catalog, VERDICTS_TABLE)
+            for task in plan_files(table.scan()):
+                if is_stopping():
+                    return
+                findings += findings_of(map(VerifiedDay.of_row, _readable_rows(table, task)))
+        self.store_findings(findings)
 
     def withdraw(self, ticker: str, kind: str, ranges: Sequence[Range]) -> None:
         """Withdraw the verdicts on some ascending ranges of a series."""

@@ -39,8 +39,9 @@ def provisional_ranges_and_settle_ns(rows: Sequence[CoverageRow]) -> tuple[tuple
 
 def next_refetch(ended: Job, evidence: JobEvidence, *, now_ns: int) -> Job | None:
     """Return the job that fetches what an ended job left provisional, or what a refetch failed to get."""
-    if ended.kind is JobKind.PAST:
+    if ended.kind is JobKind.PAST or ended.is_check:
         # Only bars need a refetch. Other data kinds are never provisional, and a recording retries its own fetches.
+        # A check's next fetch begins with its provisional candles.
         return None
     left = list(evidence.provisional)
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")

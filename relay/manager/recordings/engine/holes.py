@@ -38,6 +38,8 @@ _TAIL_NS = 15 * MINUTE_NS
 """Missing time at the end of a series is fetched once it is this long, which keeps a recording of many markets within
 the exchange's rate limit.
 """
+_CHECK_TAIL_NS = 5 * MINUTE_NS
+"""The same for the candles that trades are checked against."""
 _SETTLING_NS = 10 * MINUTE_NS
 _WAIT_MAX_NS = 360 * MINUTE_NS
 _PAUSE_MAX_NS = 15 * MINUTE_NS
@@ -107,6 +109,8 @@ class SeriesHoles:
         self._summaries: dict[int, Mapping[HoleState, HoleSummary]] = {}
         self._interruptions: dict[int, tuple[slice, Sequence[Hole]]] = {}
         self._idle_until_ns = 0
+        self._asked_ns = 0
+        """The end of the newest range that a job has asked for."""
 
     @property
     def has_holes(self) -> bool:
@@ -222,6 +226,7 @@ class SeriesHoles:
         if self.backfill_start is None and span.start_ns < self.required.added_ns:
             self.backfill_start = BackfillStart(now_ns, self._missing)
         self._fetches[job_id] = Fetch(span)
+        self._asked_ns = max(span.end_ns, min(self._asked_ns, now_ns))
         self._end_pause()
         self._invalidate_caches()
 
@@ -238,6 +243,10 @@ class SeriesHoles:
     def ended(self, job_id: str, outcome: FetchEnd, *, now_ns: int) -> None:
         """Record a job's outcome, and when to retry what it left missing."""
         self._fetches.pop(job_id, None)
+        if self.required.is_only_check and outcome.asked.end_ns == self._asked_ns and outcome.code in _NO_DATA_CODES:
+            # The newest candles are provisional or do not exist yet. The next job asks for them again.
+            newest_ns = max((one.end_ns for one in outcome.covered), default=outcome.asked.start_ns)
+            outcome = outcome._replace(covered=[*outcome.covered, Range(newest_ns, outcome.asked.end_ns)])
         left = subtract(outcome.asked, outcome.covered)
         tries = 1 + self._unfilled.tries(left, with_failures=not outcome.expected_ns)
         if outcome.code == ErrorCode.CANCELLED:
@@ -262,6 +271,9 @@ class SeriesHoles:
 
     def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
         """Return the time up to which the newest missing range counts as a hole."""
+        if self.required.is_only_check:
+            asked_ns = max(tail.start_ns, self._asked_ns if self._asked_ns <= now_ns else 0)
+            return tail.end_ns if tail.end_ns - asked_ns >= self._tail_ns else tail.start_ns
         ends_ns = [one.span.end_ns for one in self._fetches.values()]
         if len(self._unfilled.rows) and not self._has_no_source:
             ends_ns += self._unfilled.ranges_in_backoff(now_ns).ends[-1:].tolist()
@@ -282,6 +294,8 @@ class SeriesHoles:
 
     @property
     def _tail_ns(self) -> int:
+        if self.required.checks_trades:
+            return _CHECK_TAIL_NS
         return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * SECOND_NS)
 
     def _classify_unfilled_range(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> UnfilledRange:

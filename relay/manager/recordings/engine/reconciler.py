@@ -416,7 +416,7 @@ class Reconciler:
     def _note_failure(self, holes: SeriesHoles) -> None:
         """Update ``failures``. A live feed's hole that cannot be fetched now is no failure: its recording continues."""
         is_needed = (holes.required.has_past or not holes.series.is_live) and not holes.required.has_ended
-        if is_needed and (failure := holes.failure):
+        if is_needed and not holes.required.is_only_check and (failure := holes.failure):
             self.failures[holes.series] = failure
         else:
             self.failures.pop(holes.series, None)
@@ -446,6 +446,7 @@ class Reconciler:
             refetch_round=1,
             data_kind="" if series.period_seconds else series.kind,
             is_repair=is_repair,
+            is_check=holes.required.is_only_check,
         )
         if owner is not None and (limit := self._charge_or_name_limit(owner, job, now_ns)):
             holes.hold(str(owner.over_limit_error(limit, "the rest follows later")), now_ns=now_ns)
@@ -466,6 +467,8 @@ def _is_short(job: Job) -> bool:
 
 def _priority_of(holes: SeriesHoles, due: RangeArray) -> FetchPriority:
     """Return the group of fetches in which a series waits, by its newest hole."""
+    if holes.required.is_only_check:
+        return FetchPriority.CHECK
     if not holes.series.is_live:
         return FetchPriority.UPDATE
     return FetchPriority.REPAIR if holes.is_missed(due[-1]) else FetchPriority.BACKFILL

@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from relay.access.table import Caller
 from relay.manager.engine.model import Job
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.model.contracts import matches_market
-from relay.model.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS, TICK
 from relay.model.periods import align_down_ns, align_up_ns
 from relay.model.ranges import Range
-from relay.protocol.recordings import BARS, STARTING_NS, recorded_series, series_added_ns, series_since_ns
+from relay.model.venues import may_have_local_numbers
+from relay.protocol.recordings import (
+    BARS,
+    CHECK_PERIOD_SECONDS,
+    CHECK_REACH_NS,
+    STARTING_NS,
+    recorded_series,
+    series_added_ns,
+    series_since_ns,
+)
 
 __all__ = [
     "RecordedSeries",
@@ -24,6 +33,8 @@ __all__ = [
     "series_of",
     "series_of_job",
 ]
+
+_HOUR_SECONDS = 3_600
 
 
 class RecordedSeries(NamedTuple):
@@ -55,12 +66,16 @@ class RequiredRange(NamedTuple):
         added_ns: no feed was wanted before this time.
         has_ended: the market is no longer traded, so ``within`` does not grow.
         owner: whose limits apply: the user whose entry reaches back furthest.
+        checks_trades: these bars are compared with recorded trades, so they are fetched more often.
+        is_only_check: no recording names these bars. Their holes are no problem of any.
     """
 
     within: Range
     added_ns: int
     has_ended: bool = False
     owner: Caller | None = None
+    checks_trades: bool = False
+    is_only_check: bool = False
 
     @property
     def has_past(self) -> bool:
@@ -85,7 +100,25 @@ def required_ranges_of(entries: Iterable[RecordingEntry], *, now_ns: int) -> dic
             # An older recording may have gained this series only later.
             if required.within and (known is None or required.within.start_ns < known.within.start_ns):
                 requirements[series] = required
-    return requirements
+    return requirements | dict(_candles_for_checks(requirements, now_ns))
+
+
+def _candles_for_checks(
+    requirements: Mapping[RecordedSeries, RequiredRange], now_ns: int
+) -> Iterator[tuple[RecordedSeries, RequiredRange]]:
+    """Yield the candles that show whether a feed without consecutive ids has lost trades (decision 0094)."""
+    # The start moves only once an hour, because each change has the whole range read again.
+    earliest_ns = align_down_ns(now_ns - CHECK_REACH_NS, _HOUR_SECONDS)
+    for series, trades in requirements.items():
+        if series.kind != TICK.name or not may_have_local_numbers(series.ticker):
+            continue
+        candles = RecordedSeries(series.ticker, BARS, CHECK_PERIOD_SECONDS)
+        start_ns = max(earliest_ns, align_down_ns(trades.added_ns, CHECK_PERIOD_SECONDS))
+        within = Range(start_ns, max(start_ns, align_down_ns(trades.within.end_ns, CHECK_PERIOD_SECONDS)))
+        if candles in requirements:
+            yield candles, requirements[candles]._replace(checks_trades=True)
+        elif within and not trades.has_ended:
+            yield candles, RequiredRange(within, start_ns, checks_trades=True, is_only_check=True)
 
 
 def _required_range(entry: RecordingEntry, series: RecordedSeries, now_ns: int) -> RequiredRange:

@@ -332,6 +332,37 @@ def test_a_fetch_across_a_restart_stores_the_old_series_and_the_next_one_the_new
     assert _is_complete(lake, Range(NEW_YEAR + 600 * S, end_ns))
 
 
+def _with_local_numbers(lake, start_ns):
+    """Store trades as a feed without the exchange's ids does, more than a read of neighbors returns."""
+    trades = [Trade(start_ns // 1_000 + n, start_ns + n * S, Decimal(1), Decimal(1), True) for n in range(40)]
+    for one in trades:
+        tick = market_pb2.Tick(
+            ticker=TICKER, trade_id=str(one.number), timestamp=one.time_ns, price=1, amount=1, taker_buy=True
+        )
+        lake.log.append(TICK_TOPIC, key=TICKER.encode(), value=encode_record(tick))
+    DrivenJob(lambda: STREAMING_JOBS["ticks"](lake.context())).turn()
+
+
+def _numbers_after(lake, time_ns):
+    return [one.number for one in inside(lake.trades(), Range(time_ns, ALWAYS.end_ns))]
+
+
+def test_ids_after_local_numbers_are_no_restart(lake):
+    _with_local_numbers(lake, NEW_YEAR)
+    later = _listed_at(NEW_YEAR + 600 * S, 5_000)
+    lake.fetch(BinanceWithFiles(later), Range(NEW_YEAR + 610 * S, NEW_YEAR + 620 * S), archive=False)
+    assert _numbers_after(lake, NEW_YEAR + 600 * S) == list(range(5_010, 5_020))
+
+
+@pytest.mark.parametrize(("first", "base"), [(5_000, 0), (1, SERIES_STEP)], ids=["continued", "restarted"])
+def test_local_numbers_do_not_hide_the_ids_before_them(lake, first, base):
+    lake.fetch(BinanceWithFiles(_listed_at(NEW_YEAR, 1)), Range(NEW_YEAR, NEW_YEAR + 50 * S), archive=False)
+    _with_local_numbers(lake, NEW_YEAR + 200 * S)
+    later = _listed_at(NEW_YEAR + 600 * S, first)
+    lake.fetch(BinanceWithFiles(later), Range(NEW_YEAR + 610 * S, NEW_YEAR + 620 * S), archive=False)
+    assert _numbers_after(lake, NEW_YEAR + 600 * S) == [base + first + n for n in range(10, 20)]
+
+
 def test_old_time_is_not_called_empty_because_its_ids_now_name_later_trades(lake):
     exchange = BinanceWithFiles([*_listed_at(NEW_YEAR, 1), *_listed_at(NEW_YEAR + 600 * S, 1)])
     span = Range(NEW_YEAR + 10 * S, NEW_YEAR + 50 * S)

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from relay.model.kinds.registry import BOOK, QUOTE
-from relay.model.ranges import ALL_TIME, Range
+from relay.model.ranges import ALL_TIME, Range, intersect, length_ns, subtract
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
@@ -15,7 +15,7 @@ from relay.tables.verify.lost_quotes import LostQuoteFinder
 from spark_jobs.imports.job import ImportRequest, import_files
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.sink.job import SINKS
-from spark_jobs.verify.recent_quotes import RecentQuoteCheck
+from spark_jobs.verify.recent import RecentChecks
 from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
 
@@ -28,7 +28,7 @@ def at(step):
     return MIDNIGHT + step * STEP_NS
 
 
-def recorded(tmp_path, sent):
+def recorded(tmp_path, sent, *, without_book=()):
     """Return tables in which each market's best bid has changed at every step, and `sent` chooses the quotes."""
     lake = ArchiveLake(tmp_path)
     for ticker, is_sent in sent.items():
@@ -38,16 +38,17 @@ def recorded(tmp_path, sent):
             times = {"timestamp": at(step), "received_at": at(step) + 9}
             quote = Quote(ticker=ticker, number=number, sequence=1 + step, **times, **levels)
             lake.log.append(QUOTE.log_topic, key=ticker.encode(), value=encode_record(quote))
-        for step in range(STEPS):
+        for step in (one for one in range(STEPS) if one not in without_book):
             update = BookUpdate(ticker=ticker, number=MIDNIGHT // 1_000 + step, timestamp=at(step), sequence=1 + step)
-            update.kind = BookUpdate.DELTA if step else BookUpdate.SNAPSHOT
+            update.kind = BookUpdate.DELTA if step and step - 1 not in without_book else BookUpdate.SNAPSHOT
             update.bid_prices.append(99)
             update.bid_amounts.append(1 + step)
             lake.log.append(BOOK.log_topic, key=ticker.encode(), value=encode_record(update))
     for name in SINKS:
         DrivenJob(lambda name=name: STREAMING_JOBS[name](lake.context())).turn()
-    check = RecentQuoteCheck(lake.settings.tables(), Counters(), now_ns=MIDNIGHT)
-    check.poll(at(STEPS), stopping=threading.Event())
+    checks = RecentChecks(lake.settings.tables(), Counters(), now_ns=MIDNIGHT)
+    checks.poll(at(STEPS), stopping=threading.Event())
+    assert checks.warnings == []
     return lake
 
 
@@ -71,6 +72,26 @@ def test_a_loss_is_missing_and_a_habit_of_the_exchange_is_not(tmp_path):
         "ODD/USDT.BINANCE": [],
     }
     assert len(lake.rows("ONE/USDT.BINANCE", "quote")) == STEPS - 1
+    assert {ticker: checked(lake, ticker) for ticker in sent} == {
+        "SOUND/USDT.BINANCE": [RECORDED],
+        "ONE/USDT.BINANCE": subtract(RECORDED, [Range(at(49), at(51))]),
+        "LONG/USDT.BINANCE": subtract(RECORDED, [Range(at(189), at(430))]),
+        "LONG/USDT.BITGET": subtract(RECORDED, [Range(at(194), at(215))]),
+        "SAMPLED/USDT.BITGET": [RECORDED],
+        "ODD/USDT.BINANCE": [],
+    }
+
+
+@pytest.mark.parametrize("ticker", ["ABC/USDT.BINANCE", "ABC/USDT.BITGET"])
+def test_quotes_are_only_received_while_their_book_is_broken(tmp_path, ticker):
+    lake = recorded(tmp_path, {ticker: lambda step: step != 305}, without_book=range(300, 450))
+    assert lake.missing(ticker, "quote", RECORDED) == []
+    assert checked(lake, ticker) == subtract(RECORDED, [Range(at(299), at(450))])
+
+
+def checked(lake, ticker):
+    [series] = lake.tables.inventory(ticker, kind="quote", with_grades=True)
+    return intersect(RECORDED, series.grades.checked)
 
 
 @pytest.mark.parametrize(
@@ -90,7 +111,9 @@ def test_real_quotes_agree_with_their_books_and_a_planted_loss_does_not(recorded
     tickers = list(lake.tables.snapshot(QUOTE).summarized_runs(None, ALL_TIME))
     quotes, books = (lake.tables.snapshot(kind).read_many(tickers, ALL_TIME) for kind in (QUOTE, BOOK))
     assert len(quotes) > 50
-    assert LostQuoteFinder().add(quotes, books) == {}
+    compared = LostQuoteFinder().add(quotes, books).values()
+    assert [one.lost for one in compared if one.lost] == []
+    assert any(length_ns(one.agreeing) > 5 * S for one in compared)
     chance = random.Random(1)
     times = quotes["time_ns"].to_numpy()
     found = 0
@@ -101,5 +124,5 @@ def test_real_quotes_agree_with_their_books_and_a_planted_loss_does_not(recorded
         kept = near.filter((own < start_ns) | (own >= start_ns + S // 2))
         kept = kept.set_column(kept.schema.get_field_index("number"), "number", [np.arange(len(kept))])
         updates = books.filter(abs(books["time_ns"].to_numpy() - start_ns) < 5 * S)
-        found += bool(LostQuoteFinder().add(kept, updates))
+        found += any(one.lost for one in LostQuoteFinder().add(kept, updates).values())
     assert found >= 0.99 * planted

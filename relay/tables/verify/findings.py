@@ -1,0 +1,76 @@
+"""Turns the results of witnesses into findings, which change grades (decision 0094). No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from decimal import Decimal
+from typing import NamedTuple
+
+from relay.model.kinds.registry import QUOTE, TICK
+from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range, minute_of, subtract_all
+from relay.model.venues import may_have_local_numbers
+from relay.tables.check_results import CheckResult
+from relay.tables.verify.marks import Finding
+from relay.tables.verify.verdicts import ARCHIVE, CANDLES, VerifiedDay
+
+__all__ = ["Agreement", "findings_of", "short_minutes"]
+
+_WITNESSES = {TICK.name: (CANDLES, ARCHIVE), QUOTE.name: ("book",)}
+"""The witnesses that would show a lost row. Quotes do not check a book, because they show only its best levels."""
+_AGREED_MIN = 5
+_DIFFERENCES_FEW = 2
+
+
+class Agreement(NamedTuple):
+    """How many minutes with trades have agreed with their candles, and how many have not."""
+
+    agreed: int = 0
+    differed: int = 0
+
+    @classmethod
+    def total(cls, parts: Iterable[Agreement]) -> Agreement:
+        """Return the sum."""
+        return cls(*map(sum, zip(*parts, strict=True)))
+
+    def shows_losses(self, exchange: Agreement) -> bool:
+        """Return whether this market's candles may make time missing. Otherwise they may follow an unknown rule.
+
+        Two thirds of the exchange's candles must agree. So must half of the market's own, because a rule may show
+        only in busy markets.
+        """
+        is_exchange_usual = exchange.agreed >= max(_AGREED_MIN, 2 * exchange.differed)
+        return is_exchange_usual and self.differed <= max(_DIFFERENCES_FEW, self.agreed)
+
+
+def short_minutes(candles: CheckResult) -> list[Range]:
+    """Return the minutes whose candle has more volume than their trades, unless an adjacent candle has less."""
+    volumes = [one for one in candles.differences if one.what == "volume"]
+    is_short = {one.time_ns: Decimal(one.stored) < Decimal(one.witnessed) for one in volumes}
+    return [
+        minute_of(at)
+        for at in is_short
+        if is_short[at] and is_short.get(at - MINUTE_NS, True) and is_short.get(at + MINUTE_NS, True)
+    ]
+
+
+def findings_of(days: Iterable[VerifiedDay]) -> Iterator[Finding]:
+    """Yield what verdicts show about the grades of their days."""
+    for day in days:
+        if day.rows is None or (day.kind == TICK.name and not may_have_local_numbers(day.ticker)):
+            continue
+        results = [one.original or one for one in day.results if one.witness in _WITNESSES.get(day.kind, ())]
+        if not results:
+            continue
+        differing = [span for one in results for span in one.differing]
+        agreeing = subtract_all((span for one in results for span in one.checked), differing)
+        yield Finding(day.ticker, day.kind, agreeing, differing, _lost_trades(day))
+
+
+def _lost_trades(day: VerifiedDay) -> list[Range]:
+    candles = day.result_of(CANDLES)
+    if candles is None or candles.moved is not None:
+        return []
+    # A whole day of one market says enough about the exchange's candles.
+    own = Agreement(candles.agreed_minutes, len({one.time_ns for one in candles.differences}) + candles.unlisted)
+    return short_minutes(candles) if own.shows_losses(own) else []

@@ -1,0 +1,197 @@
+"""Compares the last hours' trades that have local numbers with the exchange's candles (decision 0094)."""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import pyarrow as pa
+
+from relay.model.candles.conventions import conventions_of
+from relay.model.contracts import is_contract
+from relay.model.kinds.registry import TICK
+from relay.model.periods import MINUTE_NS, align_down_ns
+from relay.model.ranges import Range, common, intersect, minute_of, subtract_all, union
+from relay.model.venues import may_have_local_numbers
+from relay.protocol.recordings import CHECK_PERIOD_SECONDS, CHECK_REACH_NS
+from relay.tables.check_results import CheckResult
+from relay.tables.reader import LocalTableReader
+from relay.tables.rows.coverage import SeriesCoverage
+from relay.tables.rows.merge import fetched_mask
+from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
+from relay.tables.rows.tickers import rows_by_ticker
+from relay.tables.values import FeedRange
+from relay.tables.verify.candles import StoredCandles, check_against_candles
+from relay.tables.verify.findings import Agreement, short_minutes
+from relay.tables.verify.marks import Finding
+
+__all__ = ["RecentTradeCheck"]
+
+_TRADE_COLUMNS = pa.schema(map(TICK.storage.columns.field, ("ticker", *SUMMED_COLUMNS)))
+_STEP_NS = 2 * MINUTE_NS
+"""The time whose trades are in memory at once."""
+_MINUTES_KEPT = 60
+"""How many of a market's newest minutes with trades show whether its candles usually agree."""
+
+
+@dataclass(slots=True)
+class _Market:
+    """What is known of one market.
+
+    Attributes:
+        settled_ns: the time before it has been compared with settled candles.
+        coverage: its candles' coverage at the last comparison.
+        has_agreed: by the start of each minute with trades.
+        lost: the minutes from ``settled_ns`` on that this check has made missing. The settled candle may revoke that.
+    """
+
+    settled_ns: int
+    coverage: SeriesCoverage = field(default_factory=SeriesCoverage)
+    has_agreed: dict[int, bool] = field(default_factory=dict)
+    lost: Sequence[Range] = ()
+
+    @property
+    def agreement(self) -> Agreement:
+        agreed = sum(self.has_agreed.values())
+        return Agreement(agreed, len(self.has_agreed) - agreed)
+
+    def count(self, result: CheckResult, traded: Sequence[int]) -> None:
+        """Note which minutes have agreed. Those without any trade say nothing about the exchange's rules."""
+        self.has_agreed |= {at: True for at in traded if intersect(minute_of(at), result.checked)}
+        self.has_agreed |= {one.time_ns: False for one in result.differences}
+        self.has_agreed = dict(sorted(self.has_agreed.items())[-_MINUTES_KEPT:])
+
+
+class RecentTradeCheck:
+    """Follows the candles of a minute that recordings fetch.
+
+    Only a settled candle makes time checked. A provisional one can already show a loss.
+    """
+
+    def __init__(self) -> None:
+        self._markets: dict[str, _Market] = {}
+
+    def findings(self, tables: LocalTableReader, now_ns: int, *, stopping: threading.Event) -> list[Finding]:
+        """Compare the markets that have new candles. Call :meth:`restart` if the findings cannot be stored."""
+        reach = Range(align_down_ns(now_ns - CHECK_REACH_NS, CHECK_PERIOD_SECONDS), now_ns)
+        coverages = tables.coverage_by_ticker(CHECK_PERIOD_SECONDS, since_ns=reach.start_ns)
+        self._markets = {
+            ticker: self._markets.get(ticker) or _Market(reach.start_ns)
+            for ticker in coverages
+            if may_have_local_numbers(ticker)
+        }
+        due = {}
+        for ticker, market in self._markets.items():
+            # One minute is compared again, because volume may move across its end.
+            since = Range(max(reach.start_ns, market.settled_ns - MINUTE_NS), now_ns)
+            coverage = _coverage_within(coverages[ticker], since)
+            if coverage != _coverage_within(market.coverage, since) and coverage.delivered:
+                due[ticker] = coverage
+        results = self._compare(tables, due, stopping)
+        agreements = self._agreement_by_exchange()
+        return [self._conclude(ticker, due[ticker], results[ticker], agreements) for ticker in results]
+
+    def restart(self) -> None:
+        """Compare all of the last hours again."""
+        self._markets.clear()
+
+    def _compare(
+        self, tables: LocalTableReader, due: Mapping[str, SeriesCoverage], stopping: threading.Event
+    ) -> dict[str, CheckResult]:
+        asked = [FeedRange(ticker, TICK.name, _hull(coverage.delivered)) for ticker, coverage in due.items()]
+        # The complete time is read first, so that the trades which are read afterwards include all of it.
+        complete = {
+            one.ticker: union([*own, *self._markets[one.ticker].lost])
+            for one, own in zip(asked, tables.proved_of(asked), strict=True)
+        }
+        complete = {ticker: own for ticker, own in complete.items() if own}
+        if not complete:
+            return {}
+        hulls = {ticker: _hull(own) for ticker, own in complete.items()}
+        sums = _sum_trades(tables, hulls, stopping)
+        if stopping.is_set():
+            return {}
+        bars = tables.read_bars_of(list(hulls), CHECK_PERIOD_SECONDS, within=_hull(list(hulls.values())))
+        fetched = dict(rows_by_ticker(bars))
+        results = {}
+        for ticker, hull in hulls.items():
+            own = bars[fetched.get(ticker, slice(0, 0))]
+            candles = StoredCandles(_as_if_settled(own, due[ticker]), due[ticker].delivered)
+            results[ticker] = check_against_candles(sums[ticker], candles, complete[ticker], hull)
+            self._markets[ticker].count(results[ticker], list(sums[ticker].bars()))
+        return results
+
+    def _agreement_by_exchange(self) -> dict[tuple[str, bool], Agreement]:
+        groups = defaultdict[tuple[str, bool], list[Agreement]](list)
+        for ticker, market in self._markets.items():
+            groups[_exchange_of(ticker)].append(market.agreement)
+        return {exchange: Agreement.total(own) for exchange, own in groups.items()}
+
+    def _conclude(
+        self,
+        ticker: str,
+        coverage: SeriesCoverage,
+        result: CheckResult,
+        agreements: Mapping[tuple[str, bool], Agreement],
+    ) -> Finding:
+        market = self._markets[ticker]
+        agreeing = subtract_all(common(result.checked, coverage.covered), result.differing)
+        lost: list[Range] = []
+        if market.agreement.shows_losses(agreements[_exchange_of(ticker)]):
+            # The first and the newest minute lack a neighbor, in whose candle the difference might cancel.
+            inner = Range(market.settled_ns, coverage.delivered[-1].end_ns - MINUTE_NS)
+            lost = intersect(inner, short_minutes(result))
+        market.coverage = coverage
+        if coverage.covered:
+            market.settled_ns = max(market.settled_ns, coverage.covered[-1].end_ns - MINUTE_NS)
+        still_lost = [*subtract_all(market.lost, agreeing), *lost]
+        market.lost = intersect(Range(market.settled_ns, coverage.delivered[-1].end_ns), still_lost)
+        return Finding(ticker, TICK.name, agreeing, result.differing, lost)
+
+
+def _sum_trades(
+    tables: LocalTableReader, hulls: Mapping[str, Range], stopping: threading.Event
+) -> dict[str, PeriodSums]:
+    """Sum the trades of each market's range. The markets share row groups, so they are read together."""
+    snapshot = tables.snapshot(TICK)
+    sums = {ticker: PeriodSums(CHECK_PERIOD_SECONDS, conventions_of(ticker)) for ticker in hulls}
+    for step in _steps(_hull(list(hulls.values()))):
+        if stopping.is_set():
+            break
+        tickers = [ticker for ticker, hull in hulls.items() if intersect(step, [hull])]
+        trades = snapshot.read_many(tickers, step, _TRADE_COLUMNS)
+        for ticker, rows in rows_by_ticker(trades):
+            sums[ticker].add(trades[rows])
+    return sums
+
+
+def _steps(whole: Range) -> Iterator[Range]:
+    for start_ns in range(whole.start_ns, whole.end_ns, _STEP_NS):
+        yield Range(start_ns, min(whole.end_ns, start_ns + _STEP_NS))
+
+
+def _as_if_settled(bars: pa.Table, coverage: SeriesCoverage) -> pa.Table:
+    """Return bars with the provisional candles unflagged, so that they are compared too.
+
+    A provisional candle in covered time keeps its flag, because the settled answer no longer had it.
+    """
+    starts = (bars["start"].cast(pa.int64()).to_numpy() * 1_000).tolist()
+    is_outdated = [bool(intersect(minute_of(at), coverage.covered)) for at in starts]
+    flags = bars["is_provisional"].fill_null(fill_value=False).to_numpy() & is_outdated & fetched_mask(bars).to_numpy()
+    return bars.set_column(bars.schema.get_field_index("is_provisional"), "is_provisional", pa.array(flags, pa.bool_()))
+
+
+def _coverage_within(coverage: SeriesCoverage, within: Range) -> SeriesCoverage:
+    provisional = tuple(one for one in coverage.provisional if intersect(within, [one.span]))
+    return SeriesCoverage(tuple(intersect(within, coverage.covered)), provisional)
+
+
+def _hull(ranges: Sequence[Range]) -> Range:
+    return Range(min(one.start_ns for one in ranges), max(one.end_ns for one in ranges))
+
+
+def _exchange_of(ticker: str) -> tuple[str, bool]:
+    """Return a market's exchange and type, because the candles of spot markets and contracts are made apart."""
+    return ticker.rpartition(".")[2], is_contract(ticker)
