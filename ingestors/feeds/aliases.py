@@ -70,6 +70,9 @@ class AliasedConnections:
     def is_stale(self, ticker: str) -> bool:
         return self._connections_for_ticker(ticker).is_stale(ticker)
 
+    def is_silent(self, ticker: str) -> bool:
+        return self._connections_for_ticker(ticker).is_silent(ticker)
+
     def passed_ns(self, ticker: str) -> int:
         return self._connections_for_ticker(ticker).passed_ns(ticker)
 

@@ -179,6 +179,7 @@ class Attempt:
         alive_ns, lag_ns, fault = self._connection_progress(known)
         feed.on_alive(alive_ns, lag_ns=lag_ns)
         feed.fault = fault
+        feed.is_connection_silent = self._is_silent_for_subscriber()
         feed.heartbeat()
         is_working = self.role.is_idle and feed.phase is FeedPhase.UP and not feed.output.refusal()
         if is_working and self._is_reported_as_working:
@@ -273,6 +274,16 @@ class Attempt:
             connections = self.market.connections
             known[key] = connections.alive_ns(ticker), connections.lag_ns(ticker), connections.fault(ticker)
         return known[key]
+
+    def _is_silent_for_subscriber(self) -> bool:
+        """Return whether a subscriber would take a silent connection for a quiet market.
+
+        Asking starts a ping about every quiet second, so a feed that is only recorded does not ask.
+        """
+        if self._own_connections is None or self._kind.has_state:
+            return False
+        is_read = self._shared.sink.is_read(self.feed.output.heartbeat_topic)
+        return is_read and self._own_connections.is_silent(self._ticker)
 
     def _report_progress(self) -> None:
         output = self.feed.output

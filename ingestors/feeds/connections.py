@@ -245,6 +245,10 @@ class LiveConnections:
         """Return whether the ticker's connection is silent or late. The first call starts pinging it."""
         return self._plan.is_stale(ticker, self._clock.monotonic_ns())
 
+    def is_silent(self, ticker: str) -> bool:
+        """Return whether the ticker's connection has had no frame for seconds. The first call starts pinging it."""
+        return self._plan.is_silent(ticker, self._clock.monotonic_ns())
+
     def passed_ns(self, ticker: str) -> int:
         """Return the wall time up to which all of the exchange's messages have arrived. The first call starts pings."""
         return self.alive_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())

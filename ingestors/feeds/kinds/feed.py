@@ -20,7 +20,7 @@ import structlog
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import FeedPhase
-from ingestors.feeds.engine.freshness import ConnectionFreshness
+from ingestors.feeds.engine.freshness import SILENT, ConnectionFreshness
 from ingestors.feeds.engine.lag import FeedLag
 from ingestors.feeds.engine.market_end import MarketWatch
 from ingestors.feeds.engine.records import FeedRecordEncoder
@@ -58,6 +58,7 @@ class Feed(ABC):
         has_live_readers: whether bars, triggers or repairs may wait for its log records, and not only the sink.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
         is_connection_stale: replaces ``freshness`` for kinds without a state. It is updated only during a handover.
+        is_connection_silent: of a kind without a state that has a subscriber. Its heartbeats then say MUTE.
         is_overtaken: another attempt has the feed, and this one only reads what has waited in its connection.
         witnessed_ns: the wall time until which its channel is known not to have been mute.
     """
@@ -87,6 +88,7 @@ class Feed(ABC):
         self.has_live_readers = True
         self.fault = ""
         self.is_connection_stale = False
+        self.is_connection_silent = False
         self.is_overtaken = False
         self.witnessed_ns = INT64_MAX
 
@@ -317,6 +319,10 @@ class Feed(ABC):
         gap_sequence: int = 0,
     ) -> bytes:
         """Publish a heartbeat, and return it with its stamp."""
+        reason = self.reason(phase)
+        if phase is FeedPhase.UP and self.is_connection_silent:
+            phase = FeedPhase.MUTE
+            reason = SILENT
         body = self._records.heartbeat(
             phase,
             reached_ns=reached_ns,
@@ -326,7 +332,7 @@ class Feed(ABC):
             gap_count=gap_count,
             gap_sequence=gap_sequence,
             market_status=self._market_status(),
-            reason=self.reason(phase),
+            reason=reason,
             lag_ms=max(1, self.lag.age_ms) if self.lag.is_lagging else 0,
             now_ns=self._shared.wall_ns(),
             is_witnessed=self.witnessed_ns != INT64_MAX,

@@ -36,7 +36,7 @@ from ingestors.feeds.engine.connections.splitting import SplitPolicy
 from ingestors.feeds.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
 from ingestors.feeds.engine.connections.traffic import BUSY_MESSAGES
-from ingestors.feeds.engine.freshness import ConnectionFreshness
+from ingestors.feeds.engine.freshness import SILENT, ConnectionFreshness
 from ingestors.feeds.engine.values import (
     BadMessage,
     BookChange,
@@ -168,6 +168,10 @@ class ConnectionPlan:
         """Return whether all of a ticker's connections are silent or late."""
         stale_reasons = [freshness.check(now_ns) for freshness in self._freshness_of(ticker, now_ns)]
         return bool(stale_reasons) and all(stale_reasons)
+
+    def is_silent(self, ticker: str, now_ns: int) -> bool:
+        """Return whether all of a ticker's connections are silent."""
+        return {freshness.check(now_ns) for freshness in self._freshness_of(ticker, now_ns)} == {SILENT}
 
     def lateness_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""

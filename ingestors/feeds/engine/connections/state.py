@@ -208,7 +208,12 @@ class ConnectionState:
         if now_ns - self.active_ns >= STALE_NS:
             return 0
         of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < STALE_NS else 0
-        return of_trades_ns if self.freshness is None else self.freshness.delay_ns
+        if self.freshness is None:
+            return of_trades_ns
+        if self.books or self.has_states:
+            return self.freshness.delay_ns
+        # A pong can overtake queued trades, so their own delay still counts on a connection that is pinged.
+        return max(of_trades_ns, self.freshness.delay_ns)
 
     def may_deliver_duplicates(self, now_ns: int) -> bool:
         """Return whether another connection may have delivered its next message."""
