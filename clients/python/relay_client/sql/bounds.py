@@ -20,7 +20,7 @@ _TIME_TYPES = {"time": "TIMESTAMPTZ", "start": "TIMESTAMPTZ", "time_ns": "BIGINT
 _SERIES_FILTER_COLUMNS = ("ticker", "time", "time_ns")
 _FILTER_COLUMNS = {
     "ohlc": ("ticker", "period_seconds", "start"),
-    "missing": ("ticker", "kind"),
+    **dict.fromkeys(("missing", "grades"), ("ticker", "kind")),
     **dict.fromkeys(("asset_samples", "asset_totals"), ("asset", "time", "time_ns")),
 }
 _SLACK_NS = 60 * 10**9

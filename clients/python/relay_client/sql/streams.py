@@ -63,7 +63,9 @@ class QueryScope:
     after_end: bool
 
 
-def stored_series(scope: QueryScope, kind: str | None, bounds: Sequence[RowFilter]) -> list[StoredSeries]:
+def stored_series(
+    scope: QueryScope, kind: str | None, bounds: Sequence[RowFilter], *, with_grades: bool = False
+) -> list[StoredSeries]:
     """Return the series of a kind, or of all, that a query may need."""
     since_ns = max(scope.span.start_ns, min(need.start_ns for need in bounds))
     since = format_ns(since_ns) if TIME_NS_MIN <= since_ns <= TIME_NS_MAX else None
@@ -71,7 +73,11 @@ def stored_series(scope: QueryScope, kind: str | None, bounds: Sequence[RowFilte
     found = {
         (one.ticker, one.kind, one.period_seconds): one
         for pattern in scope.patterns
-        for one in run(read_series(scope.context, pattern, kind=kind, since=since, timeout_s=scope.timeout_s))
+        for one in run(
+            read_series(
+                scope.context, pattern, kind=kind, since=since, with_grades=with_grades, timeout_s=scope.timeout_s
+            )
+        )
     }
     return [one for one in found.values() if any(need.allows(one.ticker, one.period_seconds) for need in bounds)]
 
