@@ -295,6 +295,10 @@ class _StoredTrades:
         rows = self._tables.rows[self._ticker]
         return pa.table({"trade_number": list(rows), "time_ns": [row.timestamp for row in rows.values()]})
 
+    def summarized_runs(self, _ticker, _within):
+        """The neighbors are all the rows already."""
+        return {}
+
 
 def _number(message):
     return int(message.trade_id) if isinstance(message, market_pb2.Tick) else message.number
