@@ -168,7 +168,7 @@ class RowFill:
         if self._ticker.rpartition(".")[2] not in EXCHANGES:
             # The feeds of ccxt have local numbers, but an import takes a file's ids as numbers if they rise by one.
             is_bare &= trades["exchange_trade_id"].is_null().to_numpy()
-        if is_bare.any() and any(self._neighbor_trades(int(times[is_bare][0]))):
+        if is_bare.any() and self._has_ids_next_to(int(times[is_bare][0])):
             raise IncompatibleRowsError("expected trades with the exchange's ids, as the stored ones have, found none")
         bases = numbers - numbers % SERIES_STEP
         for base in np.unique(bases[is_numbered]).tolist():
@@ -181,7 +181,7 @@ class RowFill:
         return _with_column(trades, self._number, pa.array(numbers))
 
     def _stored_id_series_base(self, number: int, time_ns: int) -> int:
-        before, after = self._neighbor_trades(time_ns)
+        before, after = neighbor_trades(self._stored, self._ticker, time_ns)
         base = series_base_between((exchange_id(number), time_ns), before, after)
         # Accept a restart of ids only if the source or the tables have seen it.
         seen = [series_base(one[0]) for one in (before, after) if one is not None]
@@ -190,8 +190,9 @@ class RowFill:
             raise IncompatibleRowsError(f"expected ids that fit between the stored ones, found {found}, {_OTHER_IDS}")
         return max([base, *(one + SERIES_STEP for one in self._bases.values())])
 
-    def _neighbor_trades(self, time_ns: int) -> tuple[tuple[int, int] | None, tuple[int, int] | None]:
-        return neighbor_trades(self._stored, self._ticker, time_ns, has_exchange_ids)
+    def _has_ids_next_to(self, time_ns: int) -> bool:
+        nearest = self._stored.neighbors(self._ticker, Range(time_ns + 1, time_ns + 1))
+        return bool(has_exchange_ids(nearest[self._number].to_numpy()).any())
 
 
 def _overlaps(ranges: Sequence[Range], starts_ns: Any, ends_ns: Any) -> Any:

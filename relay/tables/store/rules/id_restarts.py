@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import numpy as np
 
+from relay.model.evidence import LOCAL_NUMBERS, REACH_NS
 from relay.model.id_series import SERIES_STEP, series_base_between
+from relay.model.kinds.tick.matching import has_exchange_ids
 from relay.model.ranges import Range
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -32,7 +33,7 @@ def renumber_to_stored_series(records: Sequence[PastRows], stored: SeriesSnapsho
     trade = next(filter(None, map(_first_trade, records)), None)
     if trade is None or trade[0] >= SERIES_STEP:
         return 0
-    before, after = neighbor_trades(stored, ticker, trade[1], lambda numbers: numbers >= 0)
+    before, after = neighbor_trades(stored, ticker, trade[1])
     base = series_base_between(trade, before, after)
     if base:
         for record in records:
@@ -46,17 +47,19 @@ def _first_trade(record: PastRows) -> _Trade | None:
     return next(((span.last_number, span.start) for span in record.spans if span.HasField("last_number")), None)
 
 
-def neighbor_trades(
-    stored: SeriesSnapshot, ticker: str, time_ns: int, is_eligible: Callable[[Any], Any]
-) -> tuple[_Trade | None, _Trade | None]:
-    """Return the number and time of the last stored trade up to a time, and of the first one after it.
+def neighbor_trades(stored: SeriesSnapshot, ticker: str, time_ns: int) -> tuple[_Trade | None, _Trade | None]:
+    """Return the number and time of the last stored trade with an id up to a time, and of the first one after it.
 
-    Args:
-        is_eligible: returns a mask of the trade numbers to consider.
+    Local and generated numbers say nothing about the exchange's ids, so the search goes on behind them.
     """
     rows = stored.neighbors(ticker, Range(time_ns + 1, time_ns + 1))
-    rows = rows.filter(is_eligible(rows["trade_number"].to_numpy()))
-    trades = [(row["trade_number"], row["time_ns"]) for row in rows.to_pylist()]
+    has_id = has_exchange_ids(rows["trade_number"].to_numpy())
+    trades = [(row["trade_number"], row["time_ns"]) for row in rows.filter(has_id).to_pylist()]
+    if not has_id.all():
+        around = Range(max(0, time_ns - REACH_NS), time_ns + REACH_NS)
+        for run in stored.summarized_runs(ticker, around).get(ticker, ()):
+            if run.first not in LOCAL_NUMBERS:
+                trades += [(run.first, run.first_ns), (run.last, run.last_ns)]
     before = max((one for one in trades if one[1] <= time_ns), key=_time_sort_key, default=None)
     after = min((one for one in trades if one[1] > time_ns), key=_time_sort_key, default=None)
     return before, after

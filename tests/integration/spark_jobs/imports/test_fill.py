@@ -261,6 +261,15 @@ def test_ids_get_the_series_that_this_installation_has_counted(ours, theirs):
     assert values(ours.rows(TICK, BTC), "trade_number") == [(SERIES_STEP + 1_000 + n,) for n in range(600)]
 
 
+def test_local_numbers_do_not_hide_the_series_of_the_ids_around_them(ours, theirs):
+    ours.store(TICK, trades([range(50), range(550, 600)], SERIES_STEP + 1_000))
+    ours.store(TICK, trades([range(60, 100), range(500, 540)], START_NS // 1_000))
+    theirs.store(TICK, trades([range(200, 300)]))
+    ours.fill(theirs.data)
+    filled = [row for row in ours.rows(TICK, BTC) if at(200) <= row["time_ns"] < at(300)]
+    assert values(filled, "trade_number") == [(SERIES_STEP + 1_000 + n,) for n in range(400, 600)]
+
+
 def test_deleted_time_and_time_whose_rows_may_still_arrive_are_not_filled(ours, theirs):
     ours.store(TICK, trades([range(100)]))
     ours.run(data, "delete", BTC, "--start", format_ns(at(40)), "--end", format_ns(at(60)), "--yes")
