@@ -12,8 +12,8 @@ from relay.errors import PeerError
 from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
 from relay_client.assets.results import AssetSamples
-from relay_client.connection.buffer import ItemBuffer
 from relay_client.live.async_subscription import AsyncSubscription, take
+from relay_client.live.core import SubscriptionCore
 from relay_client.live.subscription import Subscription
 from relay_client.values.feed_events import FeedEvent
 
@@ -47,13 +47,13 @@ class LiveSampler:
     ) -> Generator[AssetSamples, None, None]:
         """Yield samples until the generator or the client is closed."""
         with ExitStack() as opened:
-            buffers = [opened.enter_context(one)._core.buffer for one in self._subscriptions(subscribe, books)]
-            buffer = buffers[0]
+            cores = [opened.enter_context(one)._core for one in self._subscriptions(subscribe, books)]
+            buffer = cores[0].buffer
             due_s = time.monotonic() + self._every_s
             while (taken := buffer.take(timeout_s=max(0, due_s - time.monotonic()))) is not None:
                 self._take(taken)
                 if time.monotonic() >= due_s:
-                    sample, due_s = self._sample(buffers, due_s)
+                    sample, due_s = self._sample(cores, due_s)
                     yield sample
 
     async def async_samples(
@@ -62,8 +62,8 @@ class LiveSampler:
         """Like :meth:`samples`, in an event loop."""
         async with AsyncExitStack() as opened:
             subscriptions = self._subscriptions(subscribe, books)
-            buffers = [(await opened.enter_async_context(one))._core.buffer for one in subscriptions]
-            buffer = buffers[0]
+            cores = [(await opened.enter_async_context(one))._core for one in subscriptions]
+            buffer = cores[0].buffer
             due_s = time.monotonic() + self._every_s
             while True:
                 with suppress(TimeoutError):
@@ -71,7 +71,7 @@ class LiveSampler:
                         while (taken := await take(buffer)) is not None:
                             self._take(taken)
                         return
-                sample, due_s = self._sample(buffers, due_s)
+                sample, due_s = self._sample(cores, due_s)
                 yield sample
 
     def _subscriptions(
@@ -83,20 +83,24 @@ class LiveSampler:
             yield books(self._state.book_tickers)
 
     def _take(self, items: Sequence[object]) -> None:
+        self._state.on_time(time.time_ns())
         for item in items:
             if isinstance(item, FeedEvent):
                 self._state.on_event(item)
             else:
                 self._state.on_item(item)
 
-    def _sample(self, buffers: Sequence[ItemBuffer], due_s: float) -> tuple[AssetSamples, float]:
+    def _sample(self, cores: Sequence[SubscriptionCore], due_s: float) -> tuple[AssetSamples, float]:
         """Return a sample, and when the next is due."""
+        # Read the heartbeats before the messages, so that none vouches for a message that is still on its way here.
+        monotonic_to_wall_ns = time.time_ns() - time.monotonic_ns()
+        confirmed_ns = {feed: at_ns + monotonic_to_wall_ns for feed, at_ns in cores[0].confirmed_ns().items()}
         # The buffers are emptied first, so that no sample shows old messages as present ones.
-        for buffer in buffers:
-            while taken := buffer.take(timeout_s=0):
+        for core in cores:
+            while taken := core.buffer.take(timeout_s=0):
                 self._take(taken)
         now_s = time.monotonic()
         is_on_time = now_s - due_s < self._every_s / 2
-        grid = self._state.sample(time.time_ns(), is_on_time=is_on_time)
+        grid = self._state.sample(time.time_ns(), confirmed_ns, is_on_time=is_on_time)
         sample = AssetSamples(self._state.notices, self._is_simulated, grid)
         return sample, (due_s if is_on_time else now_s) + self._every_s

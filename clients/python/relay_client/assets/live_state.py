@@ -20,6 +20,7 @@ from relay.tables.assets.plan import AssetPlan
 from relay.tables.assets.sizes import jump_notice
 from relay.tables.assets.states import CONTRACT_VALUES, FUNDING_INTERVALS_SECONDS, SETTLING_NS, book_depths
 from relay.tables.assets.sums import LIQUIDATION_SUMS, TRADE_SUMS, liquidation_terms, trade_terms
+from relay_client.assets.live_sums import DelayedSum
 from relay_client.values.book import Book
 from relay_client.values.feed_events import (
     BookUnavailable,
@@ -43,7 +44,7 @@ _SUMS = {TICK.name: TRADE_SUMS, LIQUIDATION.name: LIQUIDATION_SUMS}
 
 
 class LiveAssetState:
-    """A state counts while its feed is up and on time, and a sum if that was so since the last sample.
+    """A state counts while its feed is up and on time, and a sum if that has been so since its interval began.
 
     Attributes:
         feeds: the names of the feeds to subscribe to: of each listed market, those whose values are stored.
@@ -65,8 +66,10 @@ class LiveAssetState:
         self._with_states: set[str] = set()
         """The markets that have had a quote or a derivative ticker."""
         self._states: dict[str, object] = {}
-        self._sums: dict[str, Floats] = {}
-        """Of the feeds that have been whole since the last sample."""
+        self._sums = {
+            feed: DelayedSum(len(_SUMS[kind]), now_ns) for feed in feeds if (kind := split_feed(feed)[1]) in _SUMS
+        }
+        self._now_ns = now_ns
         self._up: set[str] = set()
         self._lagging: set[str] = set()
         self._sampled_ns = now_ns
@@ -86,6 +89,10 @@ class LiveAssetState:
         """Those of the last sample. A lasting one keeps its first text, so that Python shows its warning once."""
         return *plan_notices(self._plan), *self._jumps.values(), *self._notices.values()
 
+    def on_time(self, now_ns: int) -> None:
+        """Set the time by which the following messages and events have arrived."""
+        self._now_ns = now_ns
+
     def on_item(self, item: object) -> None:
         """Take a message of a feed."""
         if isinstance(item, Quote):
@@ -99,10 +106,13 @@ class LiveAssetState:
         elif isinstance(item, Liquidation):
             numbers = _floats(item.price, item.amount, item.position_side == "long", item.is_sample)
             terms = liquidation_terms(self._markets[item.ticker], *numbers)
-            self._add(feed_name(item.ticker, LIQUIDATION.name), terms)
-        elif isinstance(item, Tick) and not item.backfill:
+            self._add(feed_name(item.ticker, LIQUIDATION.name), item.time_ns, terms)
+        elif isinstance(item, Tick) and item.backfill:
+            # The feed had missed this trade, and so may have missed others of its time.
+            self._interrupt(item.ticker, min(item.time_ns, self._now_ns))
+        elif isinstance(item, Tick):
             numbers = _floats(item.price, item.amount, item.quote_amount)
-            self._add(item.ticker, trade_terms(self._markets[item.ticker], *numbers))
+            self._add(item.ticker, item.time_ns, trade_terms(self._markets[item.ticker], *numbers))
 
     def on_event(self, event: FeedEvent) -> None:
         """Take an event of the subscription."""
@@ -112,25 +122,33 @@ class LiveAssetState:
             self._books.pop(event.ticker, None)
         elif isinstance(event, Lagging):
             self._lagging.add(event.ticker)
-            for kind in _SUMS:
-                self._forget(feed_name(event.ticker, kind))
         elif isinstance(event, CaughtUp):
             self._lagging.discard(event.ticker)
+            for kind in _SUMS:
+                self._forget(feed_name(event.ticker, kind))
         elif isinstance(event, Gap) and event.state != "FILLED":
             self._forget(feed_name(event.ticker, event.kind))
         elif isinstance(event, Loss):
             self._forget(feed_name(*split_feed(event.topic)))
         elif isinstance(event, Overrun):
             self._states.clear()
-            self._sums.clear()
+            for feed in self._sums:
+                self._forget(feed)
 
-    def sample(self, now_ns: int, *, is_on_time: bool = True) -> AssetGrid:
-        """Return the present values, and begin new sums. Those of an overlong interval are unknown."""
+    def sample(self, now_ns: int, confirmed_ns: Mapping[str, int], *, is_on_time: bool = True) -> AssetGrid:
+        """Return the present values, and begin new sums. Those of an overlong interval are unknown.
+
+        Args:
+            confirmed_ns: by feed, when the last heartbeat arrived that said that it works.
+        """
         current = {feed for feed in self._up if split_feed(feed)[0] not in self._lagging}
         states = {feed: state for feed, state in self._states.items() if feed in current}
         current -= self._feeds_of_silent_markets(states)
-        sums = {feed: own for feed, own in self._sums.items() if is_on_time and feed in current}
-        self._sums = {feed: np.zeros(len(_SUMS.get(split_feed(feed)[1], ()))) for feed in current}
+        for feed in self._sums.keys() - current:
+            self._interrupt(feed, now_ns)
+        sums = {feed: own.take(now_ns, confirmed_ns=confirmed_ns.get(feed, 0)) for feed, own in self._sums.items()}
+        if not is_on_time:
+            sums = {}
         present = {ticker: _values(ticker, states, sums) for ticker in (*self._plan.converters, *self._markets)}
         for ticker in self._markets:
             self._add_history(ticker, present[ticker], now_ns)
@@ -148,7 +166,7 @@ class LiveAssetState:
     def _feeds_of_silent_markets(self, states: Mapping[str, object]) -> set[str]:
         """Return the feeds of sums whose market has lost all its states.
 
-        States are withheld within seconds of an outage. A feed of trades stays up far longer, and would seem quiet.
+        An ingestor of 0.6.0 reports a silent connection only for states, so its trades would seem quiet.
         """
         heard = {split_feed(feed)[0] for feed in states}
         self._with_states |= heard
@@ -191,20 +209,25 @@ class LiveAssetState:
         if feed_name(ticker, DERIVATIVE.name) in self._states:
             values["derivative_age_ns"] = now_ns - self._changed_ns.setdefault(ticker, now_ns)
 
-    def _add(self, feed: str, terms: list[Floats]) -> None:
+    def _add(self, feed: str, time_ns: int, terms: list[Floats]) -> None:
         if feed in self._sums:
-            self._sums[feed] += terms
+            self._sums[feed].add(time_ns, terms, self._now_ns)
+
+    def _interrupt(self, feed: str, until_ns: int) -> None:
+        if feed in self._sums:
+            self._sums[feed].interrupt(until_ns)
 
     def _on_state(self, feed: str, state: FeedState) -> None:
         if state is FeedState.UP:
             self._up.add(feed)
+            self._interrupt(feed, self._now_ns)
         else:
             self._up.discard(feed)
             self._forget(feed)
 
     def _forget(self, feed: str) -> None:
         self._states.pop(feed, None)
-        self._sums.pop(feed, None)
+        self._interrupt(feed, self._now_ns)
 
 
 def _floats(*numbers: object) -> Floats:

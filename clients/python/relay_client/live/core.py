@@ -173,6 +173,10 @@ class SubscriptionCore:
         """Return the state of each ticker's feed."""
         return self._group.states()
 
+    def confirmed_ns(self) -> Mapping[str, int]:
+        """See :meth:`FeedGroup.confirmed_ns`."""
+        return self._group.confirmed_ns()
+
     def close(self) -> None:
         """End the subscription."""
         if self._is_open:

@@ -31,8 +31,8 @@ class FeedState(StrEnum):
 
     The ingestor reports CONNECTING, UP, HALTED, MUTE and DOWN; the manager reports DOWN while no ingestor serves the
     ticker. A quiet market is UP. HALTED: the exchange lists the market as not trading. MUTE: there are trades, but the
-    exchange's channel is silent; or the last book, quote or derivative ticker is not proved to be current.
-    NO_BEATS: no heartbeats arrive. RELAY_AWAY: the gateway does not answer.
+    exchange's channel is silent; the connection has been silent for 3 s; or the last book, quote or derivative ticker
+    is not proved to be current. NO_BEATS: no heartbeats arrive. RELAY_AWAY: the gateway does not answer.
     """
 
     CONNECTING = "CONNECTING"
@@ -83,7 +83,8 @@ class Gap:
 
     Attributes:
         state: OPEN (being fetched), FILLED (delivered as ``backfill``) or UNFILLABLE (lost for good).
-        cause: DISCONNECT, SEQUENCE, SILENCE, DROPPED; NOT_STORED in a replay.
+        cause: DISCONNECT, SEQUENCE, SILENCE, DROPPED; in a replay NOT_STORED, or BELOW_GRADE for stored time
+            whose rows are played, but are below the ``grade`` that was asked for.
         from_trade_id, to_trade_id: inclusive; an empty end is not known yet, an empty start is "from the beginning".
         from_ns, to_ns: exchange times around it.
         period_seconds: of the missing bars in a replay; None for trades.

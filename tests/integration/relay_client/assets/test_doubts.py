@@ -197,7 +197,7 @@ def live(client: Client) -> LiveAssetState:
 def live_rate(live: LiveAssetState, minute: int, *, due: int = 270, interest: str = "5") -> float:
     values = {"funding_rate": "0.001", "funding_time": at(due), "open_interest": interest}
     live.on_item(DerivativeTicker(DERIVATIVE, DERIVATIVE.message(ticker=STEADY.ticker, timestamp=at(minute), **values)))
-    return live.sample(at(minute)).values["funding_rate"][0, -1]
+    return live.sample(at(minute), {}).values["funding_rate"][0, -1]
 
 
 def test_the_live_form_begins_with_the_stored_interval_and_follows_the_settlements(live: LiveAssetState) -> None:
@@ -208,7 +208,7 @@ def test_the_live_form_begins_with_the_stored_interval_and_follows_the_settlemen
 def test_the_live_form_keeps_naming_a_jump_across_an_outage(live: LiveAssetState) -> None:
     live_rate(live, 61)
     live.on_event(StateChanged(STEADY.ticker, FeedState.DOWN, FeedState.UP, "", DERIVATIVE.name))
-    assert np.isnan(live.sample(at(62)).values["open_interest"][0, -1])
+    assert np.isnan(live.sample(at(62), {}).values["open_interest"][0, -1])
     live.on_event(StateChanged(STEADY.ticker, FeedState.UP, FeedState.DOWN, "", DERIVATIVE.name))
     for minute in (63, 64):
         live_rate(live, minute, interest="15")
@@ -219,6 +219,6 @@ def test_the_live_form_keeps_naming_a_jump_across_an_outage(live: LiveAssetState
 def test_the_live_form_keeps_one_text_for_a_lasting_silence(live: LiveAssetState) -> None:
     live_rate(live, 62)
     for minute in (72, 73):
-        live.sample(at(minute))
+        live.sample(at(minute), {})
         [notice] = live.notices
         assert "no derivative ticker for 600 s" in notice

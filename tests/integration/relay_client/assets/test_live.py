@@ -7,9 +7,11 @@ from contextlib import aclosing, closing
 import pytest
 
 from relay.model.kinds.registry import QUOTE
+from relay.protocol.deadlines import STALE_NS
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.market_pb2 import Heartbeat
 from relay_client import AsyncClient
+from relay_client.assets.live_sums import SUM_DELAY_NS
 from tests.support.feeds.live_world import LiveWorld, tick
 from tests.support.processes import wait_until
 from tests.support.stored.assets import INVERSE, REFUNDED, THOUSAND
@@ -66,11 +68,30 @@ def test_volume_is_summed_in_coins_and_a_silent_feed_is_missing(world, live):
                 trade = tick(live.count, ticker=TICKERS[0])
                 trade.amount = 7 * 10**trade.amount_decimals
                 trade.ClearField("quote_amount")
+                trade.timestamp = time.time_ns()
                 live.publish(Heartbeat(source="INGESTOR", ticker=TICKERS[0], attempt=1), trade)
         return None
 
     row = asyncio.run(first_with_volume())
     assert (row["total"], row["partial"] % 7_000, row["absent"]) == (None, 0, [TICKERS[1]])
+
+
+def test_the_volume_is_null_from_the_start_of_an_outage_that_shows_only_seconds_later(client, live):
+    def total():
+        is_noticed = silent_ns is not None and time.time_ns() - silent_ns >= STALE_NS
+        for ticker in TICKERS:
+            live.publish(Heartbeat(source="INGESTOR", ticker=ticker, attempt=1, state="MUTE" if is_noticed else "UP"))
+        [row] = next(samples).totals("volume").to_arrow().to_pylist()
+        return row["time_ns"] - SUM_DELAY_NS, row["total"]
+
+    silent_ns = None
+    with closing(client.live_across("PEPE", **TWO)) as samples:
+        wait_until(lambda: total()[1] == 0, what="quiet markets")
+        silent_ns = time.time_ns()
+        end_ns = 0
+        while end_ns < silent_ns + STALE_NS:
+            end_ns, volume = total()
+            assert volume is None or end_ns <= silent_ns + 10**9
 
 
 def test_the_volume_of_a_market_that_has_lost_its_states_is_missing_although_its_trades_seem_quiet(client, live):

@@ -117,6 +117,11 @@ class FeedGroup:
         """Return each feed's state, by its name."""
         return {ticker: str(feed_topics.liveness.state) for ticker, feed_topics in self._topics_by_feed.copy().items()}
 
+    def confirmed_ns(self) -> dict[str, int]:
+        """Return the monotonic time of each feed's last heartbeat that said UP. Feeds without one are left out."""
+        times = {name: topics.liveness.confirmed_ns for name, topics in self._topics_by_feed.copy().items()}
+        return {name: time_ns for name, time_ns in times.items() if time_ns is not None}
+
     def add(self, topic: MarketTopic | StatisticsTopic, *, start_ns: int | None, now_ns: int) -> list[bytes]:
         """Add a topic; return the wire topics to subscribe."""
         if isinstance(topic, StatisticsTopic):

@@ -31,6 +31,9 @@ class Liveness:
         feed: the feed's name; for ticks, the ticker.
         silence_ns: time without a heartbeat or data after which the feed counts as silent.
         now_ns: monotonic.
+
+    Attributes:
+        confirmed_ns: when the last heartbeat arrived that said UP; None before the first.
     """
 
     def __init__(self, feed: str, *, silence_ns: int, now_ns: int) -> None:
@@ -41,6 +44,7 @@ class Liveness:
         self._lag_ms = 0
         self._reason = ""
         self.state = FeedState.CONNECTING
+        self.confirmed_ns: int | None = None
 
     def accepts(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> bool:
         """Return whether to use a heartbeat. Those of an attempt that has been replaced are ignored."""
@@ -58,6 +62,8 @@ class Liveness:
         state = _STATES[heartbeat.state]
         if state is FeedState.MUTE and heartbeat.market_status:
             state = FeedState.HALTED
+        if state is FeedState.UP:
+            self.confirmed_ns = now_ns
         is_manager = heartbeat.source == _Heartbeat.MANAGER
         if heartbeat.reason and heartbeat.reason != self._reason:
             # Report a new reason even if the state is unchanged: it is usually DOWN before the reason is known.
