@@ -43,6 +43,7 @@ class WatchedTopic:
 
     Attributes:
         live_rows: rows received live, each with its cursor number. An incomplete bar has only its start time.
+        recovered: trades that came after later ones, and wait for the next trade to be passed to watchers.
         trades: the newest trades by id, including late and fetched ones.
         complete_from_ns: the time from which ``trades`` is complete; None until past trades have been fetched.
     """
@@ -52,6 +53,7 @@ class WatchedTopic:
         self.subscription = subscription
         self.used_s = time.monotonic()
         self.live_rows: deque[tuple[int, Any]] = deque(maxlen=KEPT_ROWS if "|tick" in topic or "|ohlc" in topic else 1)
+        self.recovered: deque[list[Any]] = deque(maxlen=KEPT_ROWS)
         self.trades: dict[str, list[Any]] = {}
         self.running = RunningCandles()
         self.complete_from_ns: int | None = None
@@ -162,12 +164,7 @@ class Feeds:
         elif isinstance(item, Tick):
             feed.running.add(item.time_ns, Decimal(item.price), Decimal(item.amount))
         if isinstance(item, Tick):
-            row = trade_row(item)
-            feed.add_trades([row])
-            # Late trades are not passed to watchers, because ccxt programs assume that the last trade is the newest.
-            is_late = item.backfill or (item.repaired and feed.is_out_of_order(row))
-            if not is_late:
-                feed.live_rows.append((next(self._numbers), row))
+            self._on_trade(feed, item)
         elif isinstance(item, Bar):
             row = candle_row(item)
             feed.live_rows.append((next(self._numbers), row[:1] if item.incomplete else row))
@@ -186,6 +183,16 @@ class Feeds:
         elif isinstance(item, BookUnavailable):
             feed.unavailable_reason = item.reason or "the book is unavailable"
             feed.live_rows.clear()
+
+    def _on_trade(self, feed: WatchedTopic, trade: Tick) -> None:
+        row = trade_row(trade)
+        feed.add_trades([row])
+        if (trade.backfill or trade.repaired) and feed.is_out_of_order(row):
+            # ccxt programs assume that the last trade of a result is the newest, so this one cannot come alone.
+            feed.recovered.append(row)
+            return
+        feed.live_rows.extend((next(self._numbers), one) for one in (*feed.recovered, row))
+        feed.recovered.clear()
 
     def _on_state_item(self, feed: WatchedTopic, item: Any) -> None:
         if isinstance(item, Quote):

@@ -18,6 +18,7 @@ class Relay:
 
     def __init__(self):
         self.answers = defaultdict(queue.Queue)
+        self.cursors = []
 
     def put(self, kind, *rows):
         self.answers[f"{TICKER}|{kind}"].put({"result": {"cursor": 1, "rows": list(rows)}})
@@ -27,6 +28,7 @@ class Relay:
             return {"result": TICKER}
         if question["call"] != "watch":
             return {"error": "ExchangeNotAvailable", "text": "no slot"}
+        self.cursors.append(question["cursor"])
         return self.answers[question["topic"]].get()
 
 
@@ -89,6 +91,34 @@ def test_a_feed_that_fails_empties_its_cache_and_the_next_call_says_why():
             await exchange.watch_order_book(SYMBOL)
         relay.put("book:100", book(3))
         assert (await exchange.watch_order_book(SYMBOL))["nonce"] == 3
+
+    run(program)
+
+
+def test_recovered_trades_take_their_place_in_the_result_and_the_cache():
+    async def program(exchange, relay):
+        relay.put("tick", trade(1), trade(4))
+        await exchange.watch_trades(SYMBOL)
+        relay.put("tick", trade(3), trade(2), trade(5))
+        assert [one["id"] for one in await exchange.watch_trades(SYMBOL)] == ["2", "3", "5"]
+        assert [one["id"] for one in exchange.trades[SYMBOL]] == ["1", "2", "3", "4", "5"]
+
+    run(program)
+
+
+def test_a_failure_costs_neither_the_unread_trades_nor_those_until_the_next_call():
+    async def program(exchange, relay):
+        relay.put("tick", trade(1))
+        await exchange.watch_trades(SYMBOL)
+        relay.put("tick", trade(2))
+        relay.answers[f"{TICKER}|tick"].put({"error": "ExchangeNotAvailable", "text": "not current"})
+        await until(lambda: SYMBOL not in exchange.trades)
+        assert [one["id"] for one in await exchange.watch_trades(SYMBOL)] == ["2"]
+        with pytest.raises(ccxt.NetworkError, match="not current"):
+            await exchange.watch_trades(SYMBOL)
+        relay.put("tick", trade(3))
+        await exchange.watch_trades(SYMBOL)
+        assert relay.cursors[:4] == [None, 1, 1, 1]
 
     run(program)
 

@@ -16,6 +16,7 @@ ccxt = pytest.importorskip("ccxt")
 TICKER = "BTC/USDT.BINANCE"
 START_S = 1_704_067_230
 SECOND_NS = 10**9
+ORIGINS = {"live": Origin.LIVE, "backfill": Origin.LIVE, "repair": Origin.REPAIR}
 
 
 class Rows(list):
@@ -132,10 +133,19 @@ def test_a_fetch_does_not_wait_for_an_exchange_that_keeps_failing(relay):
     assert not FAILS_FAST.get()
 
 
-def test_a_repaired_trade_is_watched_only_if_no_later_one_has_come():
-    arrivals = [(99, Origin.LIVE), (100, Origin.LIVE), (98, Origin.REPAIR), (101, Origin.REPAIR), (102, Origin.LIVE)]
-    ticks = [Tick(market_pb2.Tick(trade_id=str(number), timestamp=1), origin) for number, origin in arrivals]
+def watched_ids(*arrivals):
+    ticks = [
+        Tick(market_pb2.Tick(trade_id=str(number), timestamp=1, backfill=how == "backfill"), ORIGINS[how])
+        for number, how in arrivals
+    ]
     feed = feeds.WatchedTopic(f"{TICKER}|tick", SimpleNamespace(items=lambda: ticks))
     feeds.Feeds(None)._read(feed)
-    assert [row[1] for _, row in feed.live_rows] == ["99", "100", "101", "102"]
-    assert [row[1] for row in feed.sorted_trades()] == ["98", "99", "100", "101", "102"]
+    assert [int(row[1]) for row in feed.sorted_trades()] == sorted(number for number, _ in arrivals)
+    return [int(row[1]) for _, row in feed.live_rows]
+
+
+@pytest.mark.parametrize("how", ["repair", "backfill"])
+def test_a_recovered_trade_is_watched_but_never_as_the_newest(how):
+    arrivals = [(97, "live"), (98, how), (100, "live"), (99, how)]
+    assert watched_ids(*arrivals) == [97, 98, 100]
+    assert watched_ids(*arrivals, (101, "live")) == [97, 98, 100, 99, 101]

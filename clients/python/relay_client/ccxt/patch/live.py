@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from operator import itemgetter
 from typing import Any
 
 from .markets import DEFAULT_DEPTH, Markets
@@ -11,6 +12,7 @@ from .watching import Cache, Watches
 
 __all__ = ["LiveCalls"]
 
+_TRADE_TIME = itemgetter("timestamp")
 _CACHE_ROWS = 1_000
 
 
@@ -53,9 +55,10 @@ class LiveCalls(Markets):
         del params
         topics = yield from self._trade_topics(symbols)
         topic, trades = yield partial(self._watches.next, {one: self._trade_cache(topics[one]) for one in topics})
-        return self._select_watch_rows(
-            trades, self._exchange.trades[topics[topic]["symbol"]], since, limit, "timestamp"
-        )
+        trades.sort(key=_TRADE_TIME)
+        # A failure has emptied the cache if these trades came before it.
+        cached = self._exchange.trades.get(topics[topic]["symbol"], trades)
+        return self._select_watch_rows(trades, cached, since, limit, "timestamp")
 
     def watch_order_book(self, symbol: str, limit: Any = None, params: Any = None) -> Steps:
         return (yield from self.watch_order_book_for_symbols([symbol], limit, params))
@@ -141,6 +144,8 @@ class LiveCalls(Markets):
             trades = [self._trade(row, market) for row in rows]
             cached = self._exchange.trades.setdefault(market["symbol"], [])
             cached += trades
+            # Recovered trades come after later ones.
+            cached.sort(key=_TRADE_TIME)
             del cached[:-_CACHE_ROWS]
             return trades
 

@@ -44,6 +44,8 @@ class Watches:
     def __init__(self, ask: Ask) -> None:
         self._ask = ask
         self._topics: dict[str, _Topic] = {}
+        self._resumed_at: dict[str, int | None] = {}
+        """The cursors of the failed topics of trades, so that the next call gets the trades since the failure."""
 
     async def next(self, caches: Mapping[str, Cache]) -> tuple[str, list[Any]]:
         """Wait until one of the topics has unread rows, and return it with them. A cancelled call loses no rows."""
@@ -58,7 +60,9 @@ class Watches:
         try:
             while True:
                 for name, topic in topics.items():
-                    if topic.error is not None:
+                    # Trades that came before a failure are still true, unlike a book or a running candle.
+                    has_trades = name.endswith("|tick") and topic.count > read[name]
+                    if topic.error is not None and not has_trades:
                         self._remove(name, topic)
                         raise topic.error
                     if topic.count > read[name]:
@@ -71,7 +75,8 @@ class Watches:
 
     def stop(self, names: Iterable[str] | None = None) -> None:
         """Stop watching these topics, or all."""
-        for name in list(self._topics if names is None else names):
+        for name in [*self._topics, *self._resumed_at] if names is None else list(names):
+            self._resumed_at.pop(name, None)
             if (topic := self._topics.pop(name, None)) is not None and topic.task is not None:
                 topic.task.cancel()
 
@@ -84,7 +89,7 @@ class Watches:
             topic.task.add_done_callback(lambda _: self._on_end(name, topic, cache))
 
     async def _poll_topic(self, name: str, topic: _Topic, cache: Cache) -> None:
-        cursor = None
+        cursor = self._resumed_at.pop(name, None)
         try:
             while True:
                 found = await in_thread(self._ask, {"call": "watch", "topic": name, "cursor": cursor})
@@ -96,6 +101,8 @@ class Watches:
                     _wake_waiters(topic)
         except Exception as error:  # noqa: BLE001 - raised in the next call
             topic.error = error
+            if name.endswith("|tick"):
+                self._resumed_at[name] = cursor
 
     def _on_end(self, name: str, topic: _Topic, cache: Cache) -> None:
         topic.error = topic.error or error_of("ExchangeClosedByUser", f"{name} is no longer watched")
