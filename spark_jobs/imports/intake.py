@@ -41,6 +41,7 @@ from relay.tables import TableSettings
 from relay.tables.iceberg.files import file_system
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.bulk import BulkWriter
+from spark_jobs.imports.late_states import without_late_copies
 from spark_jobs.imports.plausibility import listed_contract
 from spark_jobs.imports.report import CAPTURE, FileReport
 from spark_jobs.imports.request import ImportRequest, applicable_options, check_options, file_name
@@ -96,6 +97,7 @@ class ImportStager:
         self._ticks: defaultdict[str, list[CapturedTick]] = defaultdict(list)
         self._lost_until_ns: dict[str, int] = {}
         self._last_book: StoredBook | None = None
+        self._known: TableSettings | None = None
         self._path = Path()
         self.counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.warnings: list[str] = []
@@ -107,11 +109,12 @@ class ImportStager:
         return [self._series[key] for key in sorted(self._series)]
 
     def read(self, request: ImportRequest, known: TableSettings | None = None) -> None:
-        """Read all files. The tables ``known`` give a contract's size, and the books that captures continue.
+        """Read all files. The tables ``known`` give a contract's size, and a capture's earlier books and late rows.
 
         Raises:
             SettingsError: a file cannot be read, none has a row, or an option does not apply.
         """
+        self._known = known
         if request.ticker is None:
             self.warnings += check_options(request, set(), "captures", was_ignored=True)
             book_before = None if known is None or request.is_own else partial(last_real_book, known)
@@ -177,7 +180,12 @@ class ImportStager:
         self._lost_until_ns[ticker] = until_ns
 
     def _stage_messages(self, ticker: str, kind: str) -> None:
-        self._stage_captured(ticker, kind, self._messages.pop((ticker, kind)).take())
+        parsed = self._messages.pop((ticker, kind)).take()
+        rows = parsed if self._known is None else without_late_copies(parsed, KINDS[kind], self._known)
+        if copies := len(parsed) - len(rows):
+            self.counts[ticker][f"rows already stored in late_{KINDS[kind].storage.table}, skipped"] += copies
+        if len(rows):
+            self._stage_captured(ticker, kind, rows)
 
     def _stage_ticks(self, ticker: str) -> None:
         market = parse_ticker(ticker)

@@ -158,7 +158,7 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
         selection = replace(selection, book_end_ns=_next_whole_book_ns(request, tables))
     files = replace(_extract_capture(request.folder, selection, path, tables, marks=not is_dry_run), replace=True)
     with closing(ImportStager(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
-        intake.read(files)
+        intake.read(files, tables)
         known: dict[str, list[Range]] = {}
         for series in intake.series:
             kind = TICK.name if series.kind == "trades" else series.kind

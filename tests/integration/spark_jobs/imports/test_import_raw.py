@@ -436,3 +436,25 @@ async def test_two_ingestors_that_overlap_give_each_row_of_the_feeds_once(tmp_pa
                 assert values <= {getattr(one, name) for one in rows}
             assert rows[-1].timestamp > first.rows(kind)[-1].timestamp
             assert len(found) == len(set(map(str, found)))
+
+
+@pytest.mark.parametrize("option", ["--fill", "--replace"])
+@in_loop
+async def test_quotes_that_the_feed_has_found_late_stay_late_and_their_time_missing(tmp_path, ours, option):
+    async with SimulatedExchange() as server, ingestor(server, tmp_path, BTC, ["quote"]) as feed:
+        await eventually(lambda: len({one.timestamp for one in feed.rows(QUOTE)}) >= 20, what="quotes")
+    times = sorted({one.timestamp for one in feed.rows(QUOTE)})[-18:]
+    quotes = [one for one in feed.rows(QUOTE) if one.timestamp in times]
+    late = [one for one in quotes if one.timestamp in times[6:10]]
+    timely = [one for one in quotes if one not in late]
+    store(ours, QUOTE, timely)
+    store(ours, QUOTE.late, late)
+    within = Range(times[1], times[-2])
+
+    report = again(ours, tmp_path, within, option)
+
+    assert [row["sequence"] for row in ours.rows(QUOTE, BTC)] == [one.sequence for one in timely]
+    assert len(ours.rows(QUOTE.late, BTC)) == len(late)
+    unknown = Range(times[5] + 1, times[10])
+    assert not subtract(unknown, ours.reader.missing(QUOTE, BTC, within=within))
+    assert "already stored in late_quotes" in json.dumps(report)
