@@ -15,6 +15,8 @@ from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, Excha
 from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.config.exchanges import registered_exchanges
+from relay.model.best_grades import best_grade
+from relay.model.exchanges import MarketGroup
 from relay.model.kinds.registry import KINDS
 from relay.observability import Counters
 from relay.tables.schema import TABLE_COLUMNS
@@ -36,6 +38,13 @@ your network. "Recorded" means that tests read real traffic of that kind, and "s
 model of the exchange's documents. Every exchange has the history of candles. Only trades can be repaired. A single
 market may [lack a kind](exchanges.md#kinds-that-are-not-served); `fast` is a value of the exchange's `book_channel`.
 A book's evidence is what reveals a lost update. With "none", one that the exchange omits goes unnoticed."""
+_GRADES_HEAD = """\
+## Best grades
+
+This is the best [grade](verify.md#grades) that recorded time can reach. Checked trades need the exchange's candles,
+which a recording fetches by itself; trades that are fetched page by page are proved. Checked quotes need their market's
+book in the recording. Every other kind, and bars, are at best received."""
+_GRADED_KINDS = ("tick", "book", "quote")
 _SHOWN_KINDS = [name for name, kind in KINDS.items() if not kind.published_by]
 
 
@@ -59,12 +68,13 @@ def support_page() -> Iterator[str]:
     """Yield the page's paragraphs."""
     yield _SUPPORT_HEAD
     head = ["exchange", *_SHOWN_KINDS, "missed trades", "past trades", "book depth and interval", "book evidence"]
-    rows = [
-        _support(name, segment, part)
+    parts = [
+        (name, segment, part)
         for name in registered_exchanges()
         for segment, part in {"": definition_of(name), **definition_of(name).segments}.items()
         if part.live
     ]
+    rows = [_support(*one) for one in parts]
     other = [
         "MEXC spot and any other, through ccxt",
         "stand-in",
@@ -76,11 +86,28 @@ def support_page() -> Iterator[str]:
     ]
     kinds = [{"derivative": "polled", "funding": "stand-in"}.get(kind, "no") for kind in _SHOWN_KINDS]
     polled = ["perpetuals of any other", *kinds, "", "no", "", ""]
-    yield "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows, other, polled))
+    yield _table(head, [*rows, other, polled])
+    yield _GRADES_HEAD
+    graded = [_best_grades(*one) for one in parts]
+    yield _table(["exchange", *_GRADED_KINDS], [*graded, [other[0], best_grade("", "spot", "tick"), "no", "no"]])
+
+
+def _table(head: list[str], rows: list[list[str]]) -> str:
+    return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
+
+
+def _label(name: str, segment: str) -> str:
+    return f"{name} {segment or _FACTS['main_segments'].get(name, '')}".strip()
+
+
+def _best_grades(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str]:
+    group: MarketGroup = "contracts" if "derivative" in part.live else "spot"
+    grades = [best_grade(name, group, kind) if kind in part.live else "no" for kind in _GRADED_KINDS]
+    return [_label(name, segment), *grades]
 
 
 def _support(name: str, segment: str, part: ExchangeDefinition[Any]) -> list[str]:
-    label = f"{name} {segment or _FACTS['main_segments'].get(name, '')}".strip()
+    label = _label(name, segment)
     context = AdapterContext(IngestorSettings().config_of(name), system_clock(), random.randrange, Counters())
     # Opening the sides sends nothing, so they need no HTTP client.
     host: Any = object()

@@ -12,6 +12,8 @@
 """
 
 from relay.model.contracts import AmountUnit
+from relay.model.graded_time import GradedTime
+from relay.model.grades import Grade
 from relay.model.kinds.book.value import BookUpdate, Level
 from relay.model.kinds.candles.value import PriceCandle
 from relay.model.kinds.derivative.value import DerivativeTicker
@@ -131,6 +133,8 @@ __all__ = [
     "Fetch",
     "Funding",
     "Gap",
+    "Grade",
+    "GradedTime",
     "Histories",
     "History",
     "HistoryJoined",

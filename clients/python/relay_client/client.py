@@ -207,7 +207,7 @@ class Client(AssetCalls, BarCalls, BookCalls, ContractCalls, FetchCalls, StoredC
 
         It runs in this process, and reads only the columns that it names. Conditions on ``ticker``,
         ``period_seconds`` and the time in the ``WHERE`` of a single table limit the rows that are read. The table
-        ``missing`` lists the time that is not stored.
+        ``missing`` lists the time that is not stored, and ``grades`` all time by its grade.
 
         Args:
             parameters: values for ``?`` or ``$name``.

@@ -35,6 +35,7 @@ from relay_client.stored.books.samples import (
     read_book_samples,
     sample_times,
 )
+from relay_client.stored.least_grade import with_least_grade
 from relay_client.stored.lives import with_lifetime_warnings
 from relay_client.stored.quotes.clocks import QuoteClock, records_with_quote_clock
 from relay_client.stored.quotes.samples import read_quote_samples
@@ -137,6 +138,7 @@ class BookCalls:
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
         clock: SampleClock = "exchange",
+        grade: str = "received",
     ) -> BookSamples: ...
     @overload
     def book_samples(
@@ -158,6 +160,7 @@ class BookCalls:
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
         clock: SampleClock = "exchange",
+        grade: str = "received",
     ) -> ByTicker[BookSamples]: ...
     def book_samples(
         self,
@@ -178,6 +181,7 @@ class BookCalls:
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
         clock: SampleClock = "exchange",
+        grade: str = "received",
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels and mid price at regular times, or at given ones.
 
@@ -195,6 +199,7 @@ class BookCalls:
                 Outside that range some levels may be missing, so ``is_valid``, ``mid`` and costs do not use it.
             clock: with ``receipt``, all times are the host's, and a sample has what had arrived by then. Rows that
                 were not received live count as missing.
+            grade: as in :meth:`ticks`. A range below it is missing if it holds a sample, which keeps its values.
         """
         sampling = Sampling.of(
             start=start,
@@ -211,7 +216,8 @@ class BookCalls:
             beyond_range=beyond_range,
             clock=clock,
         )
-        return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
+        reading = read_book_samples(self._context, ticker, sampling, timeout_s=timeout)
+        return run(with_least_grade(self._context, reading, grade), timeout)
 
     def book_batches(
         self,
@@ -235,7 +241,7 @@ class BookCalls:
     ) -> BookBatches:
         """Return the rows of :meth:`book_samples` as Arrow batches, in flat memory and without a limit.
 
-        The arguments are the same, but the times of ``at`` must ascend.
+        The arguments are the same, but the times of ``at`` must ascend, and there is no ``grade``.
         """
         sampling = Sampling.of(
             start=start,
@@ -265,16 +271,16 @@ class BookCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        grade: str = "received",
     ) -> BookUpdates:
         """Return a range's first book and its updates.
 
         The result is held in memory; :meth:`replay` streams the same updates. ``fetch`` first fetches what is missing.
+        ``grade`` is that of :meth:`ticks`.
         """
         span = _parse_time_range(start, end, last, unit)
-        return run(
-            read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout),
-            timeout,
-        )
+        flow = read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
+        return run(with_least_grade(self._context, flow, grade), timeout)
 
     def quotes(
         self,
@@ -287,17 +293,19 @@ class BookCalls:
         limit: int | None = None,
         timeout: float | None = None,
         clock: QuoteClock | None = None,
+        grade: str = "received",
     ) -> StoredRecords[Quote]:
         """Return stored best bids and asks, each with ``exchange_time_ns`` and ``quote_clock``.
 
         Args:
-            start, end, last, unit, limit, timeout: as in :meth:`ticks`.
+            start, end, last, unit, limit, timeout, grade: as in :meth:`ticks`.
             clock: how quotes without an exchange time are dated. With ``exchange``, their ``time``, the range and
                 ``missing`` use an estimated exchange time. ``stored`` keeps the time of receipt; so does the default,
                 but with a :class:`ClockWarning`.
         """
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         reading = with_lifetime_warnings(self._context, read(self._context, ticker, QUOTE.name))
+        reading = with_least_grade(self._context, reading, grade)
         return run(records_with_quote_clock(self._context, reading, clock, limit), timeout)
 
     @overload
@@ -313,6 +321,7 @@ class BookCalls:
         at: SampleTimes | None = None,
         clock: SampleClock = "exchange",
         timeout: float | None = None,
+        grade: str = "received",
     ) -> QuoteSamples: ...
     @overload
     def quote_samples(
@@ -327,6 +336,7 @@ class BookCalls:
         at: SampleTimes | None = None,
         clock: SampleClock = "exchange",
         timeout: float | None = None,
+        grade: str = "received",
     ) -> ByTicker[QuoteSamples]: ...
     def quote_samples(
         self,
@@ -340,6 +350,7 @@ class BookCalls:
         at: SampleTimes | None = None,
         clock: SampleClock = "exchange",
         timeout: float | None = None,
+        grade: str = "received",
     ) -> QuoteSamples | ByTicker[QuoteSamples]:
         """Return the stored best bid and ask, and their mid price, at regular times or at given ones.
 
@@ -347,7 +358,8 @@ class BookCalls:
         """
         times = sample_times(start=start, end=end, last=last, unit=unit, every=every, at=at)
         read = partial(read_quote_samples, clock=clock, timeout_s=timeout)
-        return run(read(self._context, cast("str", ticker), QUOTE.name, *times), timeout)
+        reading = read(self._context, cast("str", ticker), QUOTE.name, *times)
+        return run(with_least_grade(self._context, reading, grade), timeout)
 
     def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
         """Return the unit of the amounts in a market's trades, books and bars, such as 0.01 BTC.
@@ -426,6 +438,7 @@ class AsyncBookCalls:
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
         clock: SampleClock = "exchange",
+        grade: str = "received",
     ) -> BookSamples: ...
     @overload
     async def book_samples(
@@ -447,6 +460,7 @@ class AsyncBookCalls:
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
         clock: SampleClock = "exchange",
+        grade: str = "received",
     ) -> ByTicker[BookSamples]: ...
     async def book_samples(
         self,
@@ -467,6 +481,7 @@ class AsyncBookCalls:
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
         clock: SampleClock = "exchange",
+        grade: str = "received",
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels at some times; see :meth:`relay_client.Client.book_samples`."""
         sampling = Sampling.of(
@@ -484,7 +499,8 @@ class AsyncBookCalls:
             beyond_range=beyond_range,
             clock=clock,
         )
-        return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
+        reading = read_book_samples(self._context, ticker, sampling, timeout_s=timeout)
+        return await run_async(with_least_grade(self._context, reading, grade), timeout)
 
     async def book_batches(
         self,
@@ -535,11 +551,12 @@ class AsyncBookCalls:
         timeout: float | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        grade: str = "received",
     ) -> BookUpdates:
         """Return a range's first book and its updates; see :meth:`relay_client.Client.book_updates`."""
         span = _parse_time_range(start, end, last, unit)
         flow = read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
-        return await run_async(flow, timeout)
+        return await run_async(with_least_grade(self._context, flow, grade), timeout)
 
     async def quotes(
         self,
@@ -552,10 +569,12 @@ class AsyncBookCalls:
         limit: int | None = None,
         timeout: float | None = None,
         clock: QuoteClock | None = None,
+        grade: str = "received",
     ) -> StoredRecords[Quote]:
         """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         reading = with_lifetime_warnings(self._context, read(self._context, ticker, QUOTE.name))
+        reading = with_least_grade(self._context, reading, grade)
         return await run_async(records_with_quote_clock(self._context, reading, clock, limit), timeout)
 
     @overload
@@ -571,6 +590,7 @@ class AsyncBookCalls:
         at: SampleTimes | None = None,
         clock: SampleClock = "exchange",
         timeout: float | None = None,
+        grade: str = "received",
     ) -> QuoteSamples: ...
     @overload
     async def quote_samples(
@@ -585,6 +605,7 @@ class AsyncBookCalls:
         at: SampleTimes | None = None,
         clock: SampleClock = "exchange",
         timeout: float | None = None,
+        grade: str = "received",
     ) -> ByTicker[QuoteSamples]: ...
     async def quote_samples(
         self,
@@ -598,11 +619,13 @@ class AsyncBookCalls:
         at: SampleTimes | None = None,
         clock: SampleClock = "exchange",
         timeout: float | None = None,
+        grade: str = "received",
     ) -> QuoteSamples | ByTicker[QuoteSamples]:
         """Return the stored best bid and ask at some times; see :meth:`relay_client.Client.quote_samples`."""
         times = sample_times(start=start, end=end, last=last, unit=unit, every=every, at=at)
         read = partial(read_quote_samples, clock=clock, timeout_s=timeout)
-        return await run_async(read(self._context, cast("str", ticker), QUOTE.name, *times), timeout)
+        reading = read(self._context, cast("str", ticker), QUOTE.name, *times)
+        return await run_async(with_least_grade(self._context, reading, grade), timeout)
 
     async def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
         """Return the unit of a market's amounts; see :meth:`relay_client.Client.amount_unit`."""

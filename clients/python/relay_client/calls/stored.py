@@ -16,6 +16,7 @@ from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, parse_stored_topic, parse_stored_topics
 from relay_client.stored.fetching import fetched_ticks, resolve_time_range
+from relay_client.stored.least_grade import with_least_grade
 from relay_client.stored.lives import (
     batches_within_lifetime,
     completeness_within_lifetime,
@@ -58,6 +59,7 @@ class StoredCalls:
         with_quote: bool = False,
         markouts: Markouts = (),
         mid_of: str | None = None,
+        grade: str = "received",
     ) -> StoredTicks: ...
     @overload
     def ticks(
@@ -75,6 +77,7 @@ class StoredCalls:
         with_quote: bool = False,
         markouts: Markouts = (),
         mid_of: str | None = None,
+        grade: str = "received",
     ) -> ByTicker[StoredTicks]: ...
     def ticks(
         self,
@@ -91,6 +94,7 @@ class StoredCalls:
         with_quote: bool = False,
         markouts: Markouts = (),
         mid_of: str | None = None,
+        grade: str = "received",
     ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks of a span by exchange time, and how complete they are.
 
@@ -107,12 +111,15 @@ class StoredCalls:
             markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
             mid_of: another ticker, whose mid price is used for the markouts. The quote is still from the trade's
                 market.
+            grade: ``checked`` or ``proved`` also reports stored time with a lower grade as missing, and ``warning``
+                names it. Its rows are still returned, and it is not fetched.
         """
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = with_lifetime_warnings(
             self._context, read(self._context, cast("str", ticker), resolve_time_range(start, end, last, unit))
         )
+        reading = with_least_grade(self._context, reading, grade)
         return run(join_quotes_to_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     def records(
@@ -128,6 +135,7 @@ class StoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         after_end: bool = False,
+        grade: str = "received",
     ) -> StoredRecords[Any]:
         """Return the stored records of a data kind, such as "tick".
 
@@ -135,6 +143,7 @@ class StoredCalls:
         """
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         reading = read(self._context, ticker, kind, resolve_time_range(start, end, last, unit))
+        reading = with_least_grade(self._context, reading, grade)
         return run(records_with_quote_clock(self._context, reading, None, limit), timeout)
 
     def batches(
@@ -151,6 +160,7 @@ class StoredCalls:
         mid_of: str | None = None,
         clock: QuoteClock | None = None,
         after_end: bool = False,
+        grade: str = "received",
     ) -> StoredBatches:
         """Return a stored range of any size as an iterable of Arrow batches, in constant memory. Nothing is fetched.
 
@@ -158,12 +168,14 @@ class StoredCalls:
             topic: ``TICKER`` for its ticks, ``TICKER|KIND`` or ``TICKER|ohlc:1m``.
             start, end, last, unit, timeout, with_quote, markouts, mid_of: as in :meth:`ticks`.
             clock: as in :meth:`quotes`.
+            grade: as in :meth:`ticks`; not for bars.
             after_end: as in :meth:`history` and :meth:`funding`.
         """
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         wanted = _parse_single_topic(topic)
         reading = batches_within_lifetime(self._context, wanted, read(self._context, wanted), after_end=after_end)
+        reading = with_least_grade(self._context, reading, grade)
         reading = batches_with_quote_clock(self._context, reading, clock)
         return run(join_quotes_to_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
@@ -201,6 +213,7 @@ class StoredCalls:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
         kind: str = "tick",
+        grade: str = "received",
     ) -> Completeness:
         """Return how complete a range's stored ticks are, without reading them: missing ids, gaps and covered time.
 
@@ -212,7 +225,8 @@ class StoredCalls:
             RetryableError: the gateway or the tables are unavailable.
         """
         read = partial(read_completeness, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return run(completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind)), timeout)
+        reading = completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind))
+        return run(with_least_grade(self._context, reading, grade), timeout)
 
     def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps in a ticker's live feed whose trades were fetched afterwards."""
@@ -235,6 +249,7 @@ class StoredCalls:
         books: bool = False,
         depth: int | None = None,
         after_end: bool = False,
+        grade: str = "received",
     ) -> TickPlayer:
         """Replay stored data of any kind like :meth:`subscribe`, so that a live strategy runs unchanged on past data.
 
@@ -254,6 +269,7 @@ class StoredCalls:
                 without a time of receipt (fetched rows, bars and some imports). If it is omitted, such rows are
                 refused.
             books, depth: ``TICKER|book`` yields each :class:`Book` as :meth:`books` does, instead of its updates.
+            grade: as in :meth:`ticks`; not for bars. Time below it is a ``Gap`` with the cause BELOW_GRADE.
             after_end: as in :meth:`history` and :meth:`funding`.
         """
         wanted = parse_stored_topics(
@@ -275,6 +291,7 @@ class StoredCalls:
             books=books,
             depth=depth,
             after_end=after_end,
+            grade=grade,
         )
         return open_player(
             topics,
@@ -306,6 +323,7 @@ class AsyncStoredCalls:
         with_quote: bool = False,
         markouts: Markouts = (),
         mid_of: str | None = None,
+        grade: str = "received",
     ) -> StoredTicks: ...
     @overload
     async def ticks(
@@ -323,6 +341,7 @@ class AsyncStoredCalls:
         with_quote: bool = False,
         markouts: Markouts = (),
         mid_of: str | None = None,
+        grade: str = "received",
     ) -> ByTicker[StoredTicks]: ...
     async def ticks(
         self,
@@ -339,6 +358,7 @@ class AsyncStoredCalls:
         with_quote: bool = False,
         markouts: Markouts = (),
         mid_of: str | None = None,
+        grade: str = "received",
     ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
@@ -346,6 +366,7 @@ class AsyncStoredCalls:
         reading = with_lifetime_warnings(
             self._context, read(self._context, cast("str", ticker), resolve_time_range(start, end, last, unit))
         )
+        reading = with_least_grade(self._context, reading, grade)
         return await run_async(join_quotes_to_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def records(
@@ -361,10 +382,12 @@ class AsyncStoredCalls:
         timeout: float | None = None,
         fetch: bool = False,
         after_end: bool = False,
+        grade: str = "received",
     ) -> StoredRecords[Any]:
         """Return stored records; see :meth:`relay_client.Client.records`."""
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         reading = read(self._context, ticker, kind, resolve_time_range(start, end, last, unit))
+        reading = with_least_grade(self._context, reading, grade)
         return await run_async(records_with_quote_clock(self._context, reading, None, limit), timeout)
 
     async def batches(
@@ -381,12 +404,14 @@ class AsyncStoredCalls:
         mid_of: str | None = None,
         clock: QuoteClock | None = None,
         after_end: bool = False,
+        grade: str = "received",
     ) -> StoredBatches:
         """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         wanted = _parse_single_topic(topic)
         reading = batches_within_lifetime(self._context, wanted, read(self._context, wanted), after_end=after_end)
+        reading = with_least_grade(self._context, reading, grade)
         reading = batches_with_quote_clock(self._context, reading, clock)
         return await run_async(join_quotes_to_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
@@ -418,12 +443,12 @@ class AsyncStoredCalls:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
         kind: str = "tick",
+        grade: str = "received",
     ) -> Completeness:
         """Return how complete stored ticks are; see :meth:`relay_client.Client.completeness`."""
         read = partial(read_completeness, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return await run_async(
-            completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind)), timeout
-        )
+        reading = completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind))
+        return await run_async(with_least_grade(self._context, reading, grade), timeout)
 
     async def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps that were filled; see :meth:`relay_client.Client.filled_gaps`."""
@@ -446,6 +471,7 @@ class AsyncStoredCalls:
         books: bool = False,
         depth: int | None = None,
         after_end: bool = False,
+        grade: str = "received",
     ) -> AsyncTickPlayer:
         """Play stored data as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
 
@@ -475,6 +501,7 @@ class AsyncStoredCalls:
             books=books,
             depth=depth,
             after_end=after_end,
+            grade=grade,
         )
         return AsyncTickPlayer(
             topics,

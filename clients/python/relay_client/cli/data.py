@@ -11,6 +11,7 @@ import click
 
 from relay.cli.suggestions import SuggestingGroup
 from relay.errors import RelayError
+from relay.model.graded_time import GradeTotals
 from relay.model.periods import DAY_NS, format_period
 from relay.model.ranges import Range
 from relay.model.times import format_ns
@@ -63,13 +64,14 @@ command.add_command(fetch)
 def list_(
     tickers: str, kind: str | None, since: str | None, timeout: int | None, *, as_json: bool, **options: Any
 ) -> None:
-    """Show range, rows, size, completeness, sources and verdicts of what is stored.
+    """Show range, rows, size, completeness, sources, verdicts and grade of what is stored.
 
     TICKERS is a ticker or a pattern with *. Provisional bars, and complete bars built from live ticks, count as stored.
-    --json lists the missing ranges, and the rows and ranges of each source.
+    --json lists the missing ranges, the share of each grade, and the rows and ranges of each source.
     """
     with open_client(**options) as client:
-        found = run(read_series(client._context, tickers, kind=kind, since=since, timeout_s=timeout), timeout)
+        reading = read_series(client._context, tickers, kind=kind, since=since, with_grades=True, timeout_s=timeout)
+        found = run(reading, timeout)
         found = run(cover_holes_after_market_end(client._context, found), timeout)
         verdicts = _read_verdicts(client, tickers, found, timeout)
     if as_json:
@@ -127,6 +129,7 @@ def _as_json(one: StoredSeries, days: dict[int, str]) -> dict[str, object]:
             {"name": own.name, "rows": own.rows, "ranges": ranges_json(tuple(own.ranges))} for own in one.sources
         ],
         "verdicts": {format_ns(start_ns)[:10]: verdict for start_ns, verdict in sorted(days.items())},
+        "grades": one.grades.shares(),
     }
 
 
@@ -152,6 +155,7 @@ def _print_inventory(found: list[StoredSeries], verdicts: _Verdicts) -> None:
     has_verdicts = any(verdicts.values())
     if has_verdicts:
         table.add_column("verified days")
+    table.add_column("grade", justify="right")
     for one in found:
         table.add_row(
             one.ticker,
@@ -164,6 +168,7 @@ def _print_inventory(found: list[StoredSeries], verdicts: _Verdicts) -> None:
             str(len(holes_of(one))),
             Text(_sources(one)),
             *([_verdict_counts_text(verdicts[one.ticker, one.kind])] if has_verdicts else []),
+            GradeTotals.of([one.grades]).headline,
         )
     table_console().print(table)
     if any(one.period_seconds and one.missing for one in found):

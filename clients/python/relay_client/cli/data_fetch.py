@@ -9,7 +9,14 @@ from typing import Any
 import click
 
 from relay.model.ranges import describe
-from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
+from relay_client.cli.options import (
+    check_range,
+    connection_options,
+    grade_option,
+    json_option,
+    note_simulation,
+    open_client,
+)
 from relay_client.cli.output import ranges_json
 from relay_client.common.times import parse_range
 
@@ -27,6 +34,7 @@ _EXIT_PARTIAL = 5
 @click.option("--dry-run", is_flag=True, help="Only report how much would be fetched.")
 @json_option
 @click.option("--strict", is_flag=True, help=f"Exit with {_EXIT_PARTIAL} if a range is not complete.")
+@grade_option
 @connection_options
 def command(
     tickers: tuple[str, ...],
@@ -36,6 +44,7 @@ def command(
     dry_run: bool,
     as_json: bool,
     strict: bool,
+    grade: str = "received",
     **options: Any,
 ) -> None:
     """Fetch what is not stored yet of each TICKER or pattern, and report how complete the range is.
@@ -56,18 +65,21 @@ def command(
         for ticker in names:
             done = client.fetch_records(ticker, dry_run=dry_run, **asked)
             found: dict[str, object] = {"ticker": done.ticker, "kind": done.kind}
+            warning = done.warning
             if dry_run:
                 found |= {"rows": done.rows, "cost": done.cost}
                 text = done.cost
             else:
-                report = client.completeness(ticker, **asked)
+                report = client.completeness(ticker, **asked, grade=grade)
+                warning = "; ".join(filter(None, (warning, report.grade_warning)))
                 is_complete = is_complete and report.is_complete
                 found |= {"rows": report.stored, "is_complete": report.is_complete}
-                found |= {"missing": ranges_json(report.missing_ranges), "warning": done.warning}
+                found |= {"missing": ranges_json(report.missing_ranges), "warning": warning}
+                found |= {"grades": report.grades.shares()}
                 state = f"missing {describe(report.missing_ranges)}" if report.missing_ranges else "complete"
                 text = f"{report.stored:,} rows, {state}"
             click.echo(json.dumps(found) if as_json else f"{done.ticker}: {text}")
-            if done.warning and not as_json:
-                click.echo(f"because: {done.warning}", err=True)
+            if warning and not as_json:
+                click.echo(f"because: {warning}", err=True)
     if strict and not is_complete:
         raise SystemExit(_EXIT_PARTIAL)

@@ -18,12 +18,14 @@ from relay.model.ranges import Range, describe, intersect
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import MarketTopic
-from relay_client.cli.options import check_range, connection_options, note_simulation, open_client
+from relay_client.cli.options import check_range, connection_options, grade_option, note_simulation, open_client
 from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.common.times import parse_time_ns
 from relay_client.live.tick_player import parse_stored_topic
 from relay_client.stored.books.flows import read_update_pages
+from relay_client.stored.inventory import read_series
+from relay_client.stored.least_grade import check_gradable
 from relay_client.values.symbols import Symbol
 
 if TYPE_CHECKING:
@@ -60,6 +62,7 @@ _Read = Callable[..., "StoredBatches"]
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--after-end", is_flag=True, help="Include flat candles and funding after a market's stated end.")
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when a part of the range is missing.")
+@grade_option
 @connection_options
 def command(
     tickers: tuple[str, ...],
@@ -71,6 +74,7 @@ def command(
     *,
     strict: bool,
     after_end: bool = False,
+    grade: str = "received",
     **options: Any,
 ) -> None:
     """Write stored data of TICKER, or of a pattern such as '*/USDT.BINANCE', in bounded memory. Nothing is fetched.
@@ -96,7 +100,7 @@ def command(
             raise SettingsError(f"expected no --after-end for {form}; export those rows as parquet or csv")
         with open_client(**options) as client:
             kinds = "bars" if period else kind
-            export = BacktestExport(client, tickers, form=form, kinds=kinds, span=span, timeout=timeout)
+            export = BacktestExport(client, tickers, form=form, kinds=kinds, span=span, timeout=timeout, grade=grade)
             if not export.write(output, strict=strict):
                 raise SystemExit(EXIT_PARTIAL)
         return
@@ -108,7 +112,8 @@ def command(
     with open_client(**options) as client:
         topics = _resolve_topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
         _check_topics(topics, form)
-        read = partial(client.batches, timeout=timeout, clock="stored", after_end=after_end)
+        check_gradable(topics, grade)
+        read = partial(client.batches, timeout=timeout, clock="stored", after_end=after_end, grade=grade)
         found = {topic: _open_batches(client, read, topic, span, timeout) for topic in topics}
         sources = {topic: source for topic, source in found.items() if source is not None}
         added = _with_funding_and_marks(read, sources) if form == "freqtrade" else {}
@@ -188,12 +193,13 @@ def _open_batches(
 ) -> StoredBatches | None:
     if span["start"] or span["last"]:
         return read(str(topic), **span)
-    series = client.inventory(str(topic.ticker), kind=topic.kind, timeout=timeout)
+    list_series = partial(read_series, client._context, str(topic.ticker), timeout_s=timeout)
+    series = run(list_series(kind=topic.kind), timeout)
     stored = next((one for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
     whole = None if stored is None else stored.span
     if whole is None and (period := topic.period_seconds):
         parts = [one for one in series if not period % one.period_seconds]
-        if spans := [one.span for one in (*parts, *client.inventory(str(topic.ticker), kind="tick", timeout=timeout))]:
+        if spans := [one.span for one in (*parts, *run(list_series(kind="tick"), timeout))]:
             whole = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
     end_ns = parse_time_ns(span["end"], what="end") if span["end"] else whole.end_ns if whole else 0
     if not whole or end_ns <= whole.start_ns:

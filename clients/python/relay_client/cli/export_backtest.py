@@ -30,6 +30,8 @@ from relay_client.export.hftbacktest import write_arrays
 from relay_client.export.nautilus import instrument_id, write_catalog
 from relay_client.market_flows import has_simulated_rows
 from relay_client.stored.books.flows import open_book_rows
+from relay_client.stored.inventory import read_series
+from relay_client.values.completeness import Completeness
 
 __all__ = ["BacktestExport"]
 
@@ -49,12 +51,15 @@ class BacktestExport:
         kinds: str | None,
         span: Mapping[str, Any],
         timeout: int | None,
+        grade: str = "received",
     ) -> None:
         if len(tickers) > 1 or {"*", "|"}.intersection(tickers[0]):
             raise SettingsError(f"expected one ticker for {form}, got {' '.join(tickers):.80}; export each by itself")
         self._client = client
         self._form = form
         self._timeout = timeout
+        self._grade = grade
+        self._unknown_quotes: Sequence[Range] = ()
         self._ticker = checked_ticker(tickers[0])
         self._kinds = _select_data_kinds(form, parse_ticker(self._ticker), kinds)
         self._span = self._resolve_export_range(span)
@@ -87,7 +92,8 @@ class BacktestExport:
         if given["start"] or given["last"]:
             return Range(*parse_range(**given, unit=None, now_ns=time.time_ns()))
         for kind in self._kinds:
-            for stored in self._client.inventory(self._ticker, kind=kind, timeout=self._timeout):
+            listing = read_series(self._client._context, self._ticker, kind=kind, timeout_s=self._timeout)
+            for stored in run(listing, self._timeout):
                 # Exclude the timestamps of a feed's first and last row, which are never proved complete.
                 whole = stored.span if kind == "funding" else stored.inner
                 end_ns = parse_time_ns(given["end"], what="end") if given["end"] else whole.end_ns
@@ -106,20 +112,31 @@ class BacktestExport:
         span = self._span
         within: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": self._timeout}
         if kind == "funding":
-            rates = self._client.records(self._ticker, kind=kind, **within)
+            rates = self._client.records(self._ticker, kind=kind, **within, grade=self._grade)
+            self._warn_of_lower_grades(kind, rates.completeness)
             events.add(kind, rates.to_arrow().to_batches())
             return rates.missing
         batches = self._client.batches(
-            f"{self._ticker}|{kind}", **within, clock="exchange" if kind == "quote" else None
+            f"{self._ticker}|{kind}", **within, clock="exchange" if kind == "quote" else None, grade=self._grade
         )
+        self._warn_of_lower_grades(kind, batches.completeness)
         if kind == "book":
             _, read = run(open_book_rows(self._client._context, self._ticker, span, self._timeout), self._timeout)
             events.add_book(read, span)
         else:
             events.add(kind, batches)
         if kind == "quote":
-            return union([*batches.missing, *intersect(span, events.left_out_quote_time)])
+            stored = batches
+            if batches.completeness is not None and batches.completeness.below_grade_ranges:
+                # An import takes the catalog's unknown time for holes, which time below the grade is not.
+                stored = self._client.batches(batches.topic, **within, clock="exchange")
+            self._unknown_quotes = union([*stored.missing, *intersect(span, events.left_out_quote_time)])
+            return union([*batches.missing, *self._unknown_quotes])
         return batches.missing
+
+    def _warn_of_lower_grades(self, kind: str, report: Completeness | None) -> None:
+        if report is not None and report.grade_warning:
+            click.echo(f"warning about {kind_word(kind)}: {report.grade_warning}", err=True)
 
     def _print_summary(self, events: Events, missing: _Missing) -> None:
         for kind, ranges in missing.items():
@@ -154,7 +171,7 @@ class BacktestExport:
         folder.mkdir()
         if self._form == "nautilus":
             name = instrument_id(instrument)
-            write_catalog(events, instrument, folder, missing_quotes=missing.get("quote", ()))
+            write_catalog(events, instrument, folder, missing_quotes=self._unknown_quotes)
         else:
             name = "market"
             write_arrays(events, folder)

@@ -17,7 +17,15 @@ from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.market_flows import has_simulated_rows
 
-__all__ = ["check_range", "connection_options", "json_option", "note_simulation", "open_client", "range_options"]
+__all__ = [
+    "check_range",
+    "connection_options",
+    "grade_option",
+    "json_option",
+    "note_simulation",
+    "open_client",
+    "range_options",
+]
 
 _WAITING_NOTICE_S = 2.0
 _TIMEOUT_HELP = "Timeout. [default: 30 for the relay to answer, 900 for bars; see the client's settings]"
@@ -67,6 +75,13 @@ def check_range(start: str | None, last: str | None) -> None:
         )
 
 
+grade_option = click.option(
+    "--grade",
+    type=click.Choice(["received", "checked", "proved"]),
+    default="received",
+    show_default=True,
+    help="Report stored time below this grade as missing. No row is left out.",
+)
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, with exact numbers as strings.")
 
 

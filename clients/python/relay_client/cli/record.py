@@ -24,7 +24,8 @@ from relay_client.cli.record_assets import add_assets, recorded_tickers
 from relay_client.cli.record_estimate import estimate_lines
 from relay_client.client import Client
 from relay_client.common.flow import run
-from relay_client.recordings.flows import preview
+from relay_client.recordings.flows import preview, quality
+from relay_client.recordings.grades import RecordingQuality
 from relay_client.values.recording import Recording
 
 __all__ = ["command"]
@@ -173,19 +174,19 @@ def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
 @json_option
 @connection_options
 def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
-    """Show each recording, how complete it is, what is missing, and which of its feeds are waiting.
+    """Show each recording, how complete it is, what is missing, its grade, and which of its feeds are waiting.
 
     Each missing range is being fetched, is waiting for a source, or stays missing unless a source is added. Exit
     code 1 if a recording has stalled, and 4 if the tables cannot be read just now.
     """
     with open_client(**options) as client:
         entries = client.recordings.list(timeout=timeout)
-        shares, failure = _read_completeness(client, entries, timeout)
+        qualities, failure = _read_qualities(client, entries, timeout)
     if as_json:
-        rows = [asdict(entry) | {"completeness": share} for entry, share in zip(entries, shares, strict=True)]
+        rows = [asdict(entry) | _quality_json(found) for entry, found in zip(entries, qualities, strict=True)]
         click.echo(json.dumps(rows, default=lambda moment: moment.isoformat().replace("+00:00", "Z")))
     elif entries:
-        _print_recordings(entries, shares)
+        _print_recordings(entries, qualities)
     else:
         click.echo("nothing is recorded without a subscriber; start with: relay record add BTC/USDT.BINANCE")
     if failure is not None:
@@ -193,17 +194,24 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     raise SystemExit(int(any(entry.is_stalled for entry in entries)))
 
 
-def _read_completeness(
+def _quality_json(found: RecordingQuality | None) -> dict[str, object]:
+    if found is None:
+        return {"completeness": None, "grades": None, "check_notice": ""}
+    grades = {kind: totals.shares() for kind, totals in found.grades.items()}
+    return {"completeness": found.completeness, "grades": grades, "check_notice": found.check_notice}
+
+
+def _read_qualities(
     client: Client, entries: Sequence[Recording], timeout: int | None
-) -> tuple[list[_Shares | None], RelayError | None]:
-    """Return each recording's completeness (None if unknown), and the error that stopped the reading, if any."""
-    shares: list[_Shares | None] = [None] * len(entries)
+) -> tuple[list[RecordingQuality | None], RelayError | None]:
+    """Return each recording's quality (None if unknown), and the error that stopped the reading, if any."""
+    qualities: list[RecordingQuality | None] = [None] * len(entries)
     try:
         for index, entry in enumerate(entries):
-            shares[index] = client.recordings.completeness(entry, timeout=timeout)
+            qualities[index] = run(quality(client._context, entry, timeout_s=timeout), timeout)
     except (RetryableError, StorageError) as error:
-        return shares, error
-    return shares, None
+        return qualities, error
+    return qualities, None
 
 
 def _wait_until_started(client: Client, names: set[str], timeout: int | None) -> list[Recording]:
@@ -230,28 +238,32 @@ def _limit_warnings(entries: Sequence[Recording]) -> dict[str, str]:
     return limit_warnings(RecordedFeeds(entry.tickers, entry.kinds, entry.standby) for entry in entries)
 
 
-def _print_recordings(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> None:
+def _print_recordings(entries: Sequence[Recording], qualities: Sequence[RecordingQuality | None]) -> None:
     from rich import box
     from rich.table import Table
 
     from relay.observability.console import table_console
 
     table = Table("recording", "data", "markets", "added", "by", "complete", "missing", "state", box=box.SIMPLE_HEAD)
-    for entry, share in zip(entries, shares, strict=True):
+    table.add_column("grade")
+    for entry, found in zip(entries, qualities, strict=True):
         table.add_row(
             entry.name,
             _format_recorded_kinds(entry),
             str(len(entry.tickers)),
             f"{entry.added_at:%Y-%m-%d %H:%M}",
             "settings" if entry.is_from_settings else entry.user,
-            _format_completeness(share),
+            _format_completeness(None if found is None else found.completeness),
             entry.hole_summary,
             _format_state(entry),
+            _format_grades(found),
         )
     table_console().print(table)
-    for entry in entries:
+    for entry, found in zip(entries, qualities, strict=True):
         _show_holes(entry)
         _show_problems(entry)
+        if found is not None and found.check_notice:
+            click.echo(f"{entry.name}: {found.check_notice}", err=True)
     for warning in _limit_warnings(entries).values():
         click.echo(warning, err=True)
 
@@ -268,6 +280,12 @@ def _format_completeness(share: _Shares | None) -> str:
     if share is None:
         return "unknown"
     return ", ".join(f"{name} {'too new' if one is None else percent(one)}" for name, one in share.items())
+
+
+def _format_grades(found: RecordingQuality | None) -> str:
+    if found is None:
+        return "unknown"
+    return ", ".join(f"{kind} {totals.headline}" for kind, totals in found.grades.items() if totals.headline)
 
 
 def _show_holes(entry: Recording) -> None:

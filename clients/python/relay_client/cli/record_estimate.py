@@ -19,7 +19,9 @@ from relay.observability.hosts import is_loopback
 from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
 from relay_client.client import Client
+from relay_client.common.flow import run
 from relay_client.engine.disk_estimate import Estimate, EstimatedSeries, estimates
+from relay_client.stored.inventory import read_series
 from relay_client.values.recording import Recording
 
 __all__ = ["estimate_lines"]
@@ -83,7 +85,7 @@ def _estimate_growth(
     stored: list[StoredSeries] = []
     try:
         for kind in sorted({kind for entry in entries for kind in entry.kinds}):
-            stored += client.inventory(name, kind=kind, since=since, timeout=_WAIT_S)
+            stored += run(read_series(client._context, name, kind=kind, since=since, timeout_s=_WAIT_S), _WAIT_S)
     except RelayError as error:
         failures.append(f"what is stored ({error.code})")
     measured = estimates(wanted, stored, within, {})

@@ -12,11 +12,13 @@ from typing import Any
 import click
 
 from relay.errors import PeerError, SettingsError
+from relay.model.grades import Grade
 from relay.model.periods import DAY_NS, format_period
 from relay.model.ranges import Range
 from relay.model.times import format_ns, parse_iso_ns
 from relay_client.checks.api import Disagreement
-from relay_client.cli.options import connection_options, json_option, open_client
+from relay_client.cli.options import connection_options, grade_option, json_option, open_client
+from relay_client.cli.output import ranges_json
 from relay_client.market_flows import collect_unknown_ticker
 from relay_client.values.completeness import Completeness
 
@@ -32,6 +34,7 @@ _SHOWN_MAX = 20
 @click.option("--html", "html_file", type=click.Path(path_type=Path, dir_okay=False), help="Write a page to FILE.")
 @json_option
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_LOST} when anything was lost.")
+@grade_option
 @connection_options
 def command(
     tickers: tuple[str, ...],
@@ -41,6 +44,7 @@ def command(
     *,
     as_json: bool,
     strict: bool,
+    grade: str = "received",
     **options: Any,
 ) -> None:
     """Report how complete the stored ticks of TICKER are on a day.
@@ -54,7 +58,7 @@ def command(
 
     \b
     Exit codes: 0 done; 2 wrong arguments; 3 refused (unknown ticker); 4 try again;
-    5 with --strict when time or ids are missing, or nothing is recorded.
+    5 with --strict when time or ids are missing, stored time is below --grade, or nothing is recorded.
 
     Today is measured until now. --strict accepts the time before a ticker's first recording, and the last 30 s.
     """
@@ -65,12 +69,13 @@ def command(
         unknown = dict[str, PeerError]()
         for name in client.tickers(tickers, kind="tick", timeout=timeout):
             with collect_unknown_ticker(name, unknown):
-                found.append((client.completeness(name, **asked), client.checks.disagreements(name, **asked)))
+                report = client.completeness(name, **asked, grade=grade)
+                found.append((report, client.checks.disagreements(name, **asked)))
     if found:
         _output_reports(found, span, html_file, as_json=as_json)
     if errors := list(unknown.values()):
         raise PeerError("; ".join(map(str, errors)), code=errors[0].code)
-    if strict and not all(report.is_lossless for report, _ in found):
+    if strict and not all(report.is_lossless and not report.below_grade_ranges for report, _ in found):
         raise SystemExit(EXIT_LOST)
 
 
@@ -110,24 +115,27 @@ def _format_percent(parts_per_million: int) -> str:
 
 def _rows(report: Completeness) -> list[tuple[str, str]]:
     ids = "none in the imported files" if report.first is None else f"{report.first} to {report.last}"
+    shares = [("time covered", _format_percent(report.covered_parts_per_million)), ("grades", str(report.grades))]
     if report.evidence == "connection":
-        covered = _format_percent(report.covered_parts_per_million)
-        return [("evidence", "an unbroken connection"), ("stored", str(report.stored)), ("time covered", covered)]
+        return [("evidence", "an unbroken connection"), ("stored", str(report.stored)), *shares]
     return [
         ("ids", ids if report.stored else "nothing stored"),
         ("expected", str(report.expected)),
         ("stored", str(report.stored)),
         ("missing", str(report.missing_count)),
-        ("time covered", _format_percent(report.covered_parts_per_million)),
+        *shares,
     ]
 
 
 def _detail_lines(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
     lines = [f"missing ids {m.first} to {m.last} ({m.count}): {m.cause}" for m in report.missing]
-    for part in report.missing_ranges:
+    if report.grade_warning:
+        lines.append(report.grade_warning)
+    received = report.at_least(Grade.RECEIVED)
+    for part in received.missing_ranges:
         if part in report.lost_ranges:
             lines.append(f"missing {part}")
-        elif part.end_ns < report.span.end_ns or not (report.stored or report.covered_ns):
+        elif part.end_ns < report.span.end_ns or not (report.stored or received.covered_ns):
             lines.append(f"not recorded before {format_ns(part.end_ns - 1)}")
         else:
             lines.append(f"not stored yet from {format_ns(part.start_ns)}")
@@ -194,6 +202,8 @@ def _as_json(report: Completeness, bars: Sequence[Disagreement]) -> dict[str, ob
         "missing_ranges": [{"start": format_ns(r.start_ns), "end": format_ns(r.end_ns)} for r in report.missing_ranges],
         "is_complete": report.is_complete,
         "is_lossless": report.is_lossless,
+        "grades": report.grades.shares(),
+        "below_grade_ranges": ranges_json(report.below_grade_ranges),
     }
 
 

@@ -12,7 +12,14 @@ import click
 from relay.errors import SettingsError
 from relay.model.ranges import describe
 from relay.observability.progress import progress_bar
-from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
+from relay_client.cli.options import (
+    check_range,
+    connection_options,
+    grade_option,
+    json_option,
+    note_simulation,
+    open_client,
+)
 from relay_client.common.times import parse_range
 
 if TYPE_CHECKING:
@@ -35,6 +42,7 @@ _EXIT_PARTIAL = 5
 @click.option("--output", type=click.Path(path_type=Path, dir_okay=False), help="Write to FILE.parquet or .csv.")
 @json_option
 @click.option("--strict", is_flag=True, help=f"Exit with {_EXIT_PARTIAL} if the range is not complete.")
+@grade_option
 @connection_options
 def command(
     tickers: tuple[str, ...],
@@ -45,6 +53,7 @@ def command(
     dry_run: bool,
     as_json: bool,
     strict: bool,
+    grade: str = "received",
     **options: Any,
 ) -> None:
     """Fetch the trades of each TICKER or pattern that are not stored yet, and report how complete the range is.
@@ -71,7 +80,7 @@ def command(
                 click.echo(json.dumps({"trades": cost.trades, "cost": cost.cost}) if as_json else text)
             return
         warnings = [_fetch_ticks_with_progress(client, name, span) if fetch else "" for name in names]
-        reports = [client.completeness(name, **span) for name in names]
+        reports = [client.completeness(name, **span, grade=grade) for name in names]
         if output is not None:
             from relay_client.common.files import write_table
 
@@ -98,9 +107,11 @@ def _fetch_ticks_with_progress(client: Client, ticker: str, span: dict[str, Any]
 def _print_completeness(report: Completeness, warning: str, output: Path | None, *, as_json: bool) -> None:
     from relay_client.cli.output import ranges_json
 
+    warning = "; ".join(filter(None, (warning, report.grade_warning)))
     if as_json:
         found = {"ticker": report.ticker, "trades": report.stored, "is_complete": report.is_complete}
-        return click.echo(json.dumps(found | {"missing": ranges_json(report.missing_ranges), "warning": warning}))
+        found |= {"missing": ranges_json(report.missing_ranges), "warning": warning}
+        return click.echo(json.dumps(found | {"grades": report.grades.shares()}))
     state = f"missing {describe(report.missing_ranges)}" if report.missing_ranges else "complete"
     click.echo(f"{report.ticker}: {report.stored:,} trades{f' written to {output}' if output else ''}, {state}")
     return click.echo(f"because: {warning}", err=True) if warning else None

@@ -22,6 +22,7 @@ from relay_client.client import Client
 from relay_client.events.stream import EventStream
 from relay_client.events.values import Priority, UserEvent
 from relay_client.notify.conditions import HealthNoticeTracker
+from relay_client.notify.day_grades import DayGrades
 from relay_client.notify.destinations import Destination
 from relay_client.notify.notices import Notice, event_to_notice, is_repeat
 from relay_client.notify.pacing import NoticeScheduler
@@ -63,7 +64,9 @@ class Notifier:
         self._user = user
         self._data_folder = data_folder
         self._pacer = NoticeScheduler(len(destinations))
-        self._verdicts = None if data_folder is None else VerdictWatch(data_folder, is_daily=is_daily)
+        self._verdicts = (
+            None if data_folder is None else VerdictWatch(data_folder, is_daily=is_daily, grades=DayGrades(client))
+        )
         self._conditions = HealthNoticeTracker(address)
         self._relay: RelayInfo | None = None
         self._stopping = threading.Event()

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from relay.errors import AccessError, PeerError, SettingsError
-from relay.model.kinds.registry import KINDS
+from relay.model.graded_time import GradeTotals
+from relay.model.kinds.registry import KINDS, TICK
 from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns, format_period
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
@@ -23,6 +24,7 @@ from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, unexpected_reply_error, wait_for_reply
 from relay_client.events.link import resolve_user
 from relay_client.market_flows import check_tickers, find_symbols
+from relay_client.recordings.grades import RecordingQuality, late_checks_notice
 from relay_client.ticker_lists import expand_tickers
 from relay_client.values.recording import Recording
 
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
     from relay.tables.port import StoredSeries
     from relay_client.common.lake import Tables
 
-__all__ = ["Names", "Periods", "add", "add_listed", "completeness", "find", "preview", "remove"]
+__all__ = ["Names", "Periods", "add", "add_listed", "completeness", "find", "preview", "quality", "remove"]
 
 Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
@@ -45,6 +47,15 @@ _FETCH_LAG_NS = 1_800 * SECOND_NS
 
 New bars are fetched every 15 minutes, and are covered only once the exchange can no longer change them.
 """
+
+
+class _Recorded(NamedTuple):
+    """What a recording has stored of one data kind or period, and the time by which it is judged."""
+
+    tickers: list[str]
+    stored: list[StoredSeries]
+    start_ns: int
+    end_ns: int
 
 
 def add(
@@ -126,9 +137,31 @@ def find(context: ClientContext, *, timeout_s: float | None) -> Flow[list[Record
 
 def completeness(context: ClientContext, entry: Recording, *, timeout_s: float | None) -> Flow[dict[str, float | None]]:
     """Return the share of a recording's time that is proved to be stored, for each kind and period."""
+    found = yield from _read_recorded(context, entry, with_grades=False, now_ns=time.time_ns(), timeout_s=timeout_s)
+    return {name: _covered_share(*one) for name, one in found.items()}
+
+
+def quality(context: ClientContext, entry: Recording, *, timeout_s: float | None) -> Flow[RecordingQuality]:
+    """Return a recording's completeness with the grades of its data kinds, from one read."""
+    now_ns = time.time_ns()
+    found = yield from _read_recorded(context, entry, with_grades=True, now_ns=now_ns, timeout_s=timeout_s)
+    grades = {}
+    for kind in entry.kinds:
+        recorded = found[kind]
+        judged = Range(recorded.start_ns, max(recorded.start_ns, recorded.end_ns))
+        grades[kind] = GradeTotals.of(one.grades.inside(judged) for one in recorded.stored)
+    notice = ""
+    if TICK.name in found:
+        added_ns = parse_time_ns(entry.added_at_of(TICK.name))
+        notice = late_checks_notice(found[TICK.name].stored, added_ns=added_ns, now_ns=now_ns)
+    return RecordingQuality({name: _covered_share(*one) for name, one in found.items()}, grades, notice)
+
+
+def _read_recorded(
+    context: ClientContext, entry: Recording, *, with_grades: bool, now_ns: int, timeout_s: float | None
+) -> Flow[dict[str, _Recorded]]:
     if not isinstance(entry, Recording):
         raise SettingsError(f"expected a Recording of recordings.list(), got {type(entry).__name__}")
-    now_ns = time.time_ns()
 
     def read(tables: Tables) -> dict[str, tuple[list[StoredSeries], int, int]]:
         found = {}
@@ -138,7 +171,7 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
                 start_ns = parse_time_ns(since)
             lag_ns = _FETCH_LAG_NS if kind in KINDS and KINDS[kind].no_feed else _STORAGE_LAG_NS
             found[kind] = (
-                list(tables.inventory(entry.name, kind=kind, since_ns=_midnight_ns(start_ns))),
+                list(tables.inventory(entry.name, kind=kind, since_ns=_midnight_ns(start_ns), with_grades=with_grades)),
                 start_ns,
                 now_ns - lag_ns,
             )
@@ -157,12 +190,13 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         # reported as missing.
         with suppress(AccessError):
             skipped = yield from context.read(partial(_unserved_kinds, entry.tickers), timeout_s=timeout_s)
-    shares = {}
+    recorded = {}
     for name, (stored, start_ns, end_ns) in (yield from context.read(read, timeout_s=timeout_s)).items():
         kind = name.partition(":")[0]
         tickers = [ticker for ticker in entry.tickers if (ticker, kind) not in skipped]
-        shares[name] = _covered_share(tickers, stored, start_ns, end_ns)
-    return shares
+        wanted = set(tickers)
+        recorded[name] = _Recorded(tickers, [one for one in stored if one.ticker in wanted], start_ns, end_ns)
+    return recorded
 
 
 def _recording_message(
@@ -199,9 +233,8 @@ def _covered_share(tickers: Sequence[str], stored: Iterable[StoredSeries], start
 
     if end_ns <= start_ns or not tickers:
         return None
-    wanted = set(tickers)
-    parts = (RangeArray.of(one.covered).inside(Range(start_ns, end_ns)) for one in stored if one.ticker in wanted)
-    return sum(part.length_ns for part in parts) / (len(wanted) * (end_ns - start_ns))
+    parts = (RangeArray.of(one.covered).inside(Range(start_ns, end_ns)) for one in stored)
+    return sum(part.length_ns for part in parts) / (len(set(tickers)) * (end_ns - start_ns))
 
 
 def _check_listed(context: ClientContext, entry: recording_pb2.Recording, timeout_s: float | None) -> Flow[None]:

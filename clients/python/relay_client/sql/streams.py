@@ -25,7 +25,12 @@ from relay_client.live.tick_player import parse_stored_topic
 from relay_client.sql.bounds import RowFilter
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lasting_proofs import Proof
-from relay_client.stored.lives import batches_within_lifetime, possibly_ended_tickers, read_omitted_funding_ranges
+from relay_client.stored.lives import (
+    batches_within_lifetime,
+    log_market_end,
+    possibly_ended_tickers,
+    read_omitted_funding_ranges,
+)
 from relay_client.stored.quotes.exchange_times import (
     CLOCK_COLUMNS,
     exchange_clock,
@@ -88,6 +93,7 @@ def omitted_funding_ranges(scope: QueryScope, bounds: Sequence[RowFilter]) -> li
     for ticker in sorted(_possibly_ended_tickers(scope, stored_series(scope, FUNDING.name, bounds))):
         needs = (Range(need.start_ns, need.end_ns) for need in bounds if need.allows(ticker, 0))
         for span in intersect(scope.span, needs):
+            run(log_market_end(scope.context, ticker, span))
             ended = run(read_omitted_funding_ranges(scope.context, ticker, span))
             found += [(ticker, one) for one in intersect(span, ended)]
     return found
@@ -170,6 +176,7 @@ class RowStream:
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
             reading = read_batches(context, topic, **times, timeout_s=timeout_s)
             if series.ticker in self._possibly_ended:
+                run(log_market_end(context, series.ticker, span))
                 reading = batches_within_lifetime(context, topic, reading, after_end=False)
             return iter(run(reading))
         reply = run(context.fetch_probe_reply(timeout_s=timeout_s))

@@ -19,20 +19,23 @@ from relay_client.common.extras import import_optional
 from relay_client.common.flow import run
 from relay_client.sql.assets import ASSET_TABLES, asset_table
 from relay_client.sql.bounds import RowFilter, analyze_query_inputs
-from relay_client.sql.holes import MISSING_COLUMNS, missing_ranges_table
+from relay_client.sql.holes import GRADES_COLUMNS, MISSING_COLUMNS, graded_ranges_table, missing_ranges_table
+from relay_client.sql.quoted_ticks import QUOTED_TICKS, QuotedTickStream, join_of, quoted_tick_columns
 from relay_client.sql.script import quote_identifier
 from relay_client.sql.streams import COMPUTED_COLUMNS, QueryScope, RowStream, omitted_funding_ranges, stored_series
 from relay_client.stored.result import BAR_COLUMNS
 
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
 
-_MISSING = "missing"
+_RANGE_TABLES = {"missing": missing_ranges_table, "grades": graded_ranges_table}
 _KIND_OF_TABLE = {kind.storage.table: kind for kind in STORED_KINDS.values() if kind.storage.number}
 TABLES = {name: kind.storage.columns for name, kind in _KIND_OF_TABLE.items()} | {
     QUOTE.storage.table: pa.schema([*QUOTE.storage.columns, *COMPUTED_COLUMNS]),
     BARS: pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)),
-    _MISSING: MISSING_COLUMNS,
+    "missing": MISSING_COLUMNS,
     **ASSET_TABLES,
+    QUOTED_TICKS: quoted_tick_columns(join_of("")),
+    "grades": GRADES_COLUMNS,
 }
 """The columns of each table."""
 WIDE_TYPE = "DECIMAL(38,18)"
@@ -58,6 +61,7 @@ class Views:
         self.database = database
         self._scope = scope
         self._needs = analyze_query_inputs(database, query, parameters, list(TABLES))
+        self._join = join_of(query)
         lists_tables = _LISTS_TABLES.search(query)
         self._tables = [
             table for table in TABLES if table in self._needs.rows or table in query.lower() or lists_tables
@@ -136,7 +140,7 @@ class Views:
         self._is_narrow = is_narrow
 
     def _create_view(self, table: str, *, is_narrow: bool) -> None:
-        schema = TABLES[table]
+        schema = quoted_tick_columns(self._join) if table == QUOTED_TICKS else TABLES[table]
         types = self._column_types(schema)
         bounds = self._needs.rows.get(table, [])
         names = [name for name in schema.names if self._needs.columns is None or name in self._needs.columns]
@@ -167,12 +171,14 @@ class Views:
         """Return what to select from, and its columns."""
         if not bounds:
             return "(SELECT 1 WHERE false)", ()
-        if table == _MISSING:
-            self.database.register(f"_{table}", missing_ranges_table(self._scope, bounds))
-            return f"_{table}", MISSING_COLUMNS.names
+        if table in _RANGE_TABLES:
+            self.database.register(f"_{table}", _RANGE_TABLES[table](self._scope, bounds))
+            return f"_{table}", TABLES[table].names
         if table in ASSET_TABLES:
             self.database.register(f"_{table}", asset_table(table, self._scope, bounds))
             return f"_{table}", ASSET_TABLES[table].names
+        if table == QUOTED_TICKS:
+            return self._register_stream(table, QuotedTickStream(self._scope, self._join, names, bounds), [])
         conditions = []
         if table == FUNDING.storage.table:
             conditions = [
@@ -184,6 +190,9 @@ class Views:
         if conditions and "time_ns" not in names:
             names = [*names, "time_ns"]
         stream = RowStream(self._scope, _KIND_OF_TABLE.get(table), TABLES[table], names, bounds)
+        return self._register_stream(table, stream, conditions)
+
+    def _register_stream(self, table: str, stream: RowStream, conditions: Sequence[str]) -> tuple[str, Sequence[str]]:
         self._streams.append(stream)
         self.database.register(f"_{table}", stream)
         return _append_where_clause(f"_{table}", conditions), stream.schema.names

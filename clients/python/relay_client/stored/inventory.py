@@ -21,15 +21,18 @@ if TYPE_CHECKING:
 
 __all__ = ["Inventory", "read_inventory", "read_series"]
 
+_GRADE_COLUMNS = ("proved", "checked", "received")
+
 
 class Inventory(list[StoredSeries], Tabular):
     """A list of :class:`StoredSeries`, ascending by ticker, kind and period."""
 
     def to_arrow(self) -> pa.Table:
-        """Return one row for each series."""
+        """Return one row for each series. ``proved``, ``checked`` and ``received`` are the shares of its ``grades``."""
         import pyarrow as pa
 
         time = pa.timestamp("us", tz="UTC")
+        shares = [one.grades.shares() for one in self]
         return pa.table(
             {
                 "ticker": pa.array([one.ticker for one in self], pa.string()),
@@ -41,6 +44,7 @@ class Inventory(list[StoredSeries], Tabular):
                 "size_bytes": pa.array([one.size_bytes for one in self], pa.int64()),
                 "completeness": pa.array([one.completeness for one in self], pa.float64()),
                 "sources": pa.array([", ".join(source.name for source in one.sources) for one in self], pa.string()),
+                **{name: pa.array([one[name] for one in shares], pa.float64()) for name in _GRADE_COLUMNS},
             }
         )
 

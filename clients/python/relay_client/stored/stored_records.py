@@ -37,7 +37,7 @@ class StoredRecords(Tabular, Generic[T]):
             even with a ``limit``.
         is_simulated: the records are from a simulated exchange.
         warning: after ``fetch=True``, why something is still missing; with quotes, how many trades have none; and
-            which time a stored verdict disputes, or is outside the market's life.
+            which time a stored verdict disputes, is outside the market's life, or is below the ``grade`` asked for.
         ended_at_ns: the market's end as its exchange states it, if the range reaches beyond that.
     """
 
@@ -71,6 +71,8 @@ class StoredRecords(Tabular, Generic[T]):
 
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
+        if self.completeness.below_grade_ranges:
+            state += f"; some stored time is not {self.completeness.least_grade}"
         if self.missing and self.completeness.is_lossless:
             state += "; no loss is known in this range"
         if self.ended_at_ns:
@@ -82,7 +84,7 @@ class StoredRecords(Tabular, Generic[T]):
 
     @property
     def missing(self) -> tuple[Range, ...]:
-        """The parts of the range that are not proved to be stored in full."""
+        """The parts of the range that are not known to be stored in full, or are below the ``grade`` asked for."""
         return self.completeness.missing_ranges if self._missing is None else self._missing
 
     @property

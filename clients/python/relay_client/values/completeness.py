@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from relay.model.gaps import GapIds
-from relay.model.grades import Grade
-from relay.model.ranges import Range
+from relay.model.grades import Grade, parse_grade
+from relay.model.ranges import Range, common, describe, length_ns, subtract_all, union
 from relay.model.times import format_ns
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class Completeness:
         expected, stored: ids from first to last, and how many of them are stored. Both include trades without ids.
         missing: the rest of those ids.
         gaps: the feed's gaps that explain missing time.
-        covered_ns: how much of the range is proved to be stored in full.
+        covered_ns: how much of the range is stored in full, with at least ``least_grade``.
         missing_ranges: the rest of the range. Trades may have happened there that the table lacks.
         lost_ranges: ``missing_ranges`` without the time before the first recording, and without the last seconds of a
             range that ends now, which are still on their way to the table.
@@ -77,6 +77,8 @@ class Completeness:
             "whole books" or "none". It is "none" if a correction has removed the check in any of the range.
         corrections: the corrections of the adapter with which some of the range was read.
         proved_ranges, checked_ranges: the parts of the range that have these grades; see :attr:`grades`.
+        least_grade: the grade that was asked for.
+        below_grade_ranges: the parts of ``missing_ranges`` that are stored, but with a lower grade. They are not lost.
     """
 
     ticker: str
@@ -96,6 +98,8 @@ class Completeness:
     corrections: tuple[str, ...] = ()
     proved_ranges: tuple[Range, ...] = ()
     checked_ranges: tuple[Range, ...] = ()
+    least_grade: Grade = Grade.RECEIVED
+    below_grade_ranges: tuple[Range, ...] = ()
 
     def __repr__(self) -> str:
         # Rounded down, so that a range with a hole never shows 100 %.
@@ -103,6 +107,8 @@ class Completeness:
         facts = ["complete" if self.is_complete else f"{percent:g} % complete", f"{self.stored:,} stored"]
         if self.proved_ranges or self.checked_ranges:
             facts.append(f"grades: {self.grades}")
+        if self.least_grade is not Grade.RECEIVED:
+            facts.append(f"least_grade: {self.least_grade}")
         if self.missing_count:
             facts.append(f"{self.missing_count:,} missing")
         if self.missing_ranges:
@@ -114,18 +120,41 @@ class Completeness:
         span = f"{format_ns(self.span.start_ns)} to {format_ns(self.span.end_ns)}"
         return f"Completeness({self.ticker}, {span}: {', '.join(facts)})"
 
+    def at_least(self, grade: str) -> Completeness:
+        """Return this report with all time below a grade, such as "checked", counted as missing."""
+        least = parse_grade(grade)
+        if least is self.least_grade:
+            return self
+        grades = self.grades
+        below = subtract_all(grades.below(least), grades.missing)
+        missing = tuple(union([*grades.missing, *below]))
+        covered_ns = self.span.end_ns - self.span.start_ns - length_ns(missing)
+        return replace(
+            self, covered_ns=covered_ns, missing_ranges=missing, least_grade=least, below_grade_ranges=tuple(below)
+        )
+
+    @property
+    def grade_warning(self) -> str:
+        """Names the time that is missing only because of ``least_grade``; empty if there is none."""
+        below = self.below_grade_ranges
+        if not below:
+            return ""
+        grades = self.grades
+        found = " or ".join(one for one in (Grade.RECEIVED, Grade.CHECKED) if common(grades.ranges(one), below))
+        return f"{self.ticker} is stored, but only {found} and not {self.least_grade}, in {describe(below)}"
+
     @property
     def grades(self) -> GradedTime:
-        """The range by grade: proved, checked, received and missing."""
+        """The range by grade: proved, checked, received and missing. It does not depend on ``least_grade``."""
         from relay.model.graded_time import GradedTime
 
-        missing = self.missing_ranges
+        missing = subtract_all(self.missing_ranges, self.below_grade_ranges)
         return GradedTime.of(self.span, missing=missing, checked=self.checked_ranges, proved=self.proved_ranges)
 
     @property
     def grade(self) -> Grade:
         """The grade of the whole range, which is that of its worst part."""
-        return self.grades.lowest if self.is_complete else Grade.MISSING
+        return Grade.MISSING if self.missing else self.grades.lowest
 
     @property
     def missing_count(self) -> int:
@@ -134,17 +163,18 @@ class Completeness:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all of the range is received or better. A range without trades can be complete."""
+        """Whether all of the range has ``least_grade`` or better. A range without trades can be complete."""
         return 0 < self.covered_ns == self.span.end_ns - self.span.start_ns and not self.missing
 
     @property
     def is_lossless(self) -> bool:
         """Whether the ticker was recorded in the range, and nothing of the range was lost after that began."""
         is_explained = not self.lost_ranges and all(gap.is_before_all for gap in self.gaps)
-        return (self.stored > 0 or self.covered_ns > 0) and not self.missing and is_explained
+        is_recorded = self.stored > 0 or self.covered_ns > 0 or bool(self.below_grade_ranges)
+        return is_recorded and not self.missing and is_explained
 
     @property
     def covered_parts_per_million(self) -> int:
-        """Share of the range that is proved."""
+        """Share of the range that is not missing."""
         length = self.span.end_ns - self.span.start_ns
         return self.covered_ns * 1_000_000 // length if length else 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -112,9 +112,16 @@ class SeriesQuery(SpanQuery):
 
     kind: str = Field("tick", max_length=32)
     period: str | None = Field(None, max_length=16, description="Instead of kind: the period of bars")
+    grades: bool = Field(default=False, description="Also tell the grades of each stored span")
 
 
-class TicksQuery(SpanQuery):
+class _LeastGrade(BaseModel):
+    grade: Literal["received", "checked", "proved"] = Field(
+        "received", description="Report stored time below this grade as missing; no row is left out"
+    )
+
+
+class TicksQuery(_LeastGrade, SpanQuery):
     """Stored ticks."""
 
     format: Format = "json"
@@ -134,7 +141,7 @@ class KindSpan(SpanQuery):
         return kind, span
 
 
-class RecordsQuery(KindSpan):
+class RecordsQuery(_LeastGrade, KindSpan):
     """Stored records of a data kind."""
 
     format: Format = "json"

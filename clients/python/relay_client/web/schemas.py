@@ -9,6 +9,7 @@ from decimal import Decimal
 from types import UnionType
 from typing import Any, get_args, get_origin, get_type_hints
 
+from relay.model.grades import Grade
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.ranges import Range
 from relay_client.engine.feeds.trigger_feed import TriggerEvent
@@ -20,6 +21,7 @@ from relay_client.web.encoding import MEDIA_TYPES
 __all__ = [
     "BARS",
     "BOOK",
+    "BOOK_ROWS",
     "DERIVATIVE_ROW",
     "FIRINGS",
     "LIQUIDATION_ROW",
@@ -36,6 +38,7 @@ __all__ = [
 _SCALARS: dict[object, dict[str, str]] = {
     str: {"type": "string"},
     int: {"type": "integer"},
+    float: {"type": "number"},
     bool: {"type": "boolean"},
     type(None): {"type": "null"},
     Decimal: {"type": "string", "format": "decimal"},
@@ -86,6 +89,7 @@ _TICK = {
     "backfill": bool,
     "quote_amount": Decimal | None,
 }
+_GRADES = {"grades": dict.fromkeys(map(str, Grade), float), "warning": str}
 BARS = _openapi_responses(
     {
         "status": str,
@@ -106,20 +110,20 @@ TICKS = _openapi_responses(
         "missing": [Range],
         "is_simulated": bool,
         "amount_unit": str | None,
+        **_GRADES,
         "rows": [_TICK],
     },
     is_table=True,
 )
-RECORDS = _openapi_responses(
-    {
-        "status": str,
-        "missing": [Range],
-        "is_simulated": bool,
-        "amount_unit": str | None,
-        "rows": [{"ticker": str, "time": str}],
-    },
-    is_table=True,
-)
+_RECORDS = {
+    "status": str,
+    "missing": [Range],
+    "is_simulated": bool,
+    "amount_unit": str | None,
+    "rows": [{"ticker": str, "time": str}],
+}
+RECORDS = _openapi_responses(_RECORDS | _GRADES, is_table=True)
+BOOK_ROWS = _openapi_responses(_RECORDS, is_table=True)
 _BOOK = {
     "ticker": str,
     "time": datetime,

@@ -39,6 +39,14 @@ class StoredRows:
     pages: Spool
     summary: dict[str, Any]
 
+    def with_grades(self, report: Completeness) -> StoredRows:
+        """Add the share of each grade, and count the time below the report's least grade as missing."""
+        summary = self.summary | {"grades": report.grades.shares(), "warning": report.grade_warning}
+        if report.below_grade_ranges:
+            summary["missing"] = union([*summary["missing"], *report.below_grade_ranges])
+            summary["status"] = RequestStatus.PARTIAL if self.pages.rows else RequestStatus.NOT_FOUND
+        return StoredRows(self.pages, summary)
+
 
 def spool_records(
     context: ClientContext, kind: Kind, report: Completeness, span: Range, *, after_end: bool = False
@@ -74,7 +82,7 @@ def spool_records(
     summary = yield from _summary(context, ticker, status, union([*report.missing_ranges, *lost]))
     if imported and all(imported):
         summary["is_simulated"] = False
-    return StoredRows(spool, summary)
+    return StoredRows(spool, summary).with_grades(report)
 
 
 def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRows]:

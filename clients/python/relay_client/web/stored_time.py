@@ -18,6 +18,7 @@ from relay_client.values.recording import RecordingHole
 
 __all__ = [
     "ALL",
+    "SLICES",
     "Cell",
     "State",
     "StateRange",
@@ -35,7 +36,7 @@ ALL = "all"
 _PRESENT = ("stored", "provisional")
 _HOLES: tuple[State, ...] = ("lost", "missing", "waiting", "fetching")
 _WORST_FIRST = (*_HOLES, "stored", "absent")
-_SLICES = 24
+SLICES = 24
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,8 +159,8 @@ def build_calendar_cells(
 def _build_calendar_cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
     length_ns = column.end_ns - column.start_ns
     stored_ns = 0
-    slices: list[State] = ["absent"] * _SLICES
-    times_ns = [column.start_ns + at * length_ns // _SLICES for at in range(_SLICES)]
+    slices: list[State] = ["absent"] * SLICES
+    times_ns = [column.start_ns + at * length_ns // SLICES for at in range(SLICES)]
     for span in spans:
         from_start_ns = max(0, span.within.start_ns - column.start_ns)
         to_end_ns = min(length_ns, span.within.end_ns - column.start_ns)
@@ -168,7 +169,7 @@ def _build_calendar_cell(spans: Sequence[StateRange], column: Range, now_ns: int
         state = "stored" if span.state in _PRESENT else span.state
         if state == "stored":
             stored_ns += to_end_ns - from_start_ns
-        for at in range(from_start_ns * _SLICES // length_ns, (to_end_ns - 1) * _SLICES // length_ns + 1):
+        for at in range(from_start_ns * SLICES // length_ns, (to_end_ns - 1) * SLICES // length_ns + 1):
             if _WORST_FIRST.index(state) < _WORST_FIRST.index(slices[at]):
                 slices[at] = state
                 times_ns[at] = max(times_ns[at], _just_after_start_ns(span.within))

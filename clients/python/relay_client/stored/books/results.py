@@ -30,7 +30,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     Attributes:
         missing: the parts of ``span`` in which the book, or one of its best levels, is not known.
-        warning: why a fetch has left some ranges missing.
+        warning: why a fetch has left some ranges missing, and which are only below the ``grade`` that was asked for.
     """
 
     ticker: str
@@ -72,7 +72,11 @@ class _StoredBooks(Tabular, Generic[T]):
         """OK if nothing is missing, NOT_FOUND if no book is known at all, otherwise PARTIAL."""
         if not self.missing:
             return RequestStatus.OK
-        return RequestStatus.NOT_FOUND if self.missing == (self.span,) else RequestStatus.PARTIAL
+        is_unknown = self.missing == (self.span,) and not self._has_values()
+        return RequestStatus.NOT_FOUND if is_unknown else RequestStatus.PARTIAL
+
+    def _has_values(self) -> bool:
+        return bool(self._rows["is_valid"].to_numpy().any())
 
     def _row_to_value(self, row: Mapping[str, Any]) -> T:
         raise NotImplementedError
@@ -86,10 +90,8 @@ class BookUpdates(_StoredBooks[BookUpdate]):
 
     __slots__ = ()
 
-    @property
-    def status(self) -> RequestStatus:
-        """OK if nothing is missing, NOT_FOUND if no book is known at all, otherwise PARTIAL."""
-        return RequestStatus.PARTIAL if self.missing and len(self) else super().status
+    def _has_values(self) -> bool:
+        return len(self) > 0
 
     def to_arrow(self) -> pa.Table:
         """Return ``side``, ``price`` and ``amount`` of each level. Those of one update share its ``number``."""

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay_client.connection.context import ClientContext
+    from relay_client.values.completeness import Completeness
 
 __all__ = ["ClockWarning", "QuoteClock", "batches_with_quote_clock", "records_with_quote_clock"]
 
@@ -55,7 +56,7 @@ def batches_with_quote_clock(
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
     if clock == "exchange":
-        batches = yield from _batches_by_exchange_time(context, ticker, batches.span)
+        batches = yield from _batches_by_exchange_time(context, ticker, batches.span, batches.completeness)
     else:
         estimates = exchange_clock(context, (yield from context.fetch_probe_reply(timeout_s=None)), ticker)
         batches = batches.mapped(partial(with_exchange_times, clock=estimates), QUOTE_COLUMNS)
@@ -82,7 +83,7 @@ def _apply_clock(
     from relay_client.stored.quotes.exchange_times import exchange_clock, with_exchange_times
 
     if clock == "exchange":
-        batches = yield from _batches_by_exchange_time(context, found.ticker, found.span)
+        batches = yield from _batches_by_exchange_time(context, found.ticker, found.span, found.completeness)
         rows = yield from call(partial(_first_rows, batches, limit))
         found = replace(found, completeness=batches.completeness or found.completeness, _missing=batches.missing)
     else:
@@ -92,8 +93,14 @@ def _apply_clock(
     return replace(found, _rows=rows, warning="; ".join(filter(None, notes)))
 
 
-def _batches_by_exchange_time(context: ClientContext, ticker: str, span: Range) -> Flow[StoredBatches]:
-    """Open a range of quotes by exchange time, estimated where it is missing, as in a replay of several topics."""
+def _batches_by_exchange_time(
+    context: ClientContext, ticker: str, span: Range, undated: Completeness | None
+) -> Flow[StoredBatches]:
+    """Open a range of quotes by exchange time, estimated where it is missing, as in a replay of several topics.
+
+    Args:
+        undated: the report on the clock of the stored rows, whose least grade is kept.
+    """
     from relay_client.stored.quotes.dated_rows import IS_ESTIMATED, DatedRows
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
@@ -102,13 +109,18 @@ def _batches_by_exchange_time(context: ClientContext, ticker: str, span: Range) 
     estimates = exchange_clock(context, reply, ticker)
     dating = yield from call(partial(DatedRows, pages, ticker, span, estimates, logs=False))
     report = (yield from read_reports(context, QUOTE, [ticker], dating.stored_span, timeout_s=None))[ticker]
+    if undated is not None:
+        report = report.at_least(undated.least_grade)
     missing = yield from call(partial(dating.holes, report.missing_ranges))
 
     def read(left: Range) -> tuple[pa.Table, int]:
         rows, end_ns = pages.read(ticker, left, PAGE_ROWS, None)
         return dating.dated(with_exchange_times(rows, estimates)).drop_columns(IS_ESTIMATED), end_ns
 
-    return StoredBatches(f"{ticker}|{QUOTE.name}", span, QUOTE_COLUMNS, tuple(missing), report, read, dating.read_span)
+    topic = f"{ticker}|{QUOTE.name}"
+    return StoredBatches(
+        topic, span, QUOTE_COLUMNS, tuple(missing), report, read, dating.read_span, report.grade_warning
+    )
 
 
 def _first_rows(batches: StoredBatches, limit: int | None) -> pa.Table:

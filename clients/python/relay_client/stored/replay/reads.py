@@ -5,10 +5,11 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import cached_property
 from itertools import takewhile
+from operator import attrgetter
 from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 
 from relay.errors import SettingsError
@@ -28,6 +29,7 @@ from relay_client.engine.stored.completeness import unstored_ranges
 from relay_client.stored.books.flows import UpdatePages, checked_depth
 from relay_client.stored.fetching import fetch_rows
 from relay_client.stored.flows import history_query, read_listed_history
+from relay_client.stored.least_grade import check_gradable
 from relay_client.stored.lives import limit_report_to_lifetime, read_omitted_funding_ranges
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
@@ -112,8 +114,10 @@ class ReplayReads:
         books: bool = False,
         depth: int | None = None,
         after_end: bool = False,
+        grade: str = "received",
     ) -> None:
         check_choice("clock", clock, ("exchange", "receipt"))
+        self._least = check_gradable(topics, grade)
         self._unit = unit
         self._is_by_receipt = clock == "receipt"
         self._latency_ns = _checked_latency(latency, topics, is_by_receipt=self._is_by_receipt)
@@ -168,15 +172,18 @@ class ReplayReads:
             if not self._after_end:
                 unsettled = yield from read_omitted_funding_ranges(context, ticker, self._span)
         missing: Sequence[Range] = unstored_ranges(report)
+        below: Sequence[Range] = report.at_least(self._least).below_grade_ranges
         dated = None
         clock = (yield from self._open_exchange_clock(ticker)) if pages.kind.may_be_undated else None
         if clock is not None and not self._is_by_receipt and len(self._topics) > 1:
-            dated, missing = yield from self._open_retimer_and_holes(pages, ticker, missing, clock)
+            dated, missing, below = yield from self._open_retimer_and_holes(pages, report, clock)
         depth = self._book_depth if pages.kind is BOOK else None
         has_unit = pages.kind is QUOTE or depth is not None
         unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if has_unit else ""
-        arrivals = (yield from self._scan_arrival_times(ticker, pages.kind, missing)) if self._is_by_receipt else None
-        holes = _ranges_to_gaps(ticker, name, missing)
+        lower = (replace(gap, cause="BELOW_GRADE") for gap in _ranges_to_gaps(ticker, name, below))
+        holes = tuple(sorted([*_ranges_to_gaps(ticker, name, missing), *lower], key=attrgetter("from_ns")))
+        times = [Range(hole.from_ns, hole.to_ns) for hole in holes]
+        arrivals = (yield from self._scan_arrival_times(ticker, pages.kind, times)) if self._is_by_receipt else None
         return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated, unsettled, clock)
 
     def _open_exchange_clock(self, ticker: str) -> Flow[ExchangeClock]:
@@ -186,17 +193,20 @@ class ReplayReads:
         return exchange_clock(self._context, reply, ticker)
 
     def _open_retimer_and_holes(
-        self, pages: RecordPages, ticker: str, missing: Sequence[Range], clock: ExchangeClock
-    ) -> Flow[tuple[DatedRows, list[Range]]]:
-        """Return the converter of a topic's rows to exchange time, and its holes in exchange time."""
+        self, pages: RecordPages, report: Completeness, clock: ExchangeClock
+    ) -> Flow[tuple[DatedRows, list[Range], list[Range]]]:
+        """Return the converter of a topic's rows to exchange time, and in that time its holes and lower grades."""
         from relay_client.stored.quotes.dated_rows import DatedRows
 
         context = self._context
+        ticker = report.ticker
         dated = yield from call(lambda: DatedRows(pages, ticker, self._span, clock))
         if dated.stored_span != self._span:
             reading = read_reports(context, pages.kind, [ticker], dated.stored_span, timeout_s=self._timeout_s)
-            missing = (yield from reading)[ticker].missing_ranges
-        return dated, (yield from call(lambda: dated.holes(missing)))
+            report = (yield from reading)[ticker]
+        missing = yield from call(lambda: dated.holes(unstored_ranges(report)))
+        below = yield from call(lambda: dated.holes(report.at_least(self._least).below_grade_ranges))
+        return dated, missing, below
 
     def _scan_arrival_times(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
         """Scan all arrival times up front, so that a row without one fails a backtest at once, not after hours."""

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Role
 from relay.model.books.levels import LEVELS_MAX
+from relay.model.grades import Grade
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import KINDS, QUOTE
 from relay.model.periods import SECOND_NS
@@ -30,9 +31,9 @@ from relay_client.web.queries import (
     stored_count,
 )
 from relay_client.web.rights import require_access
-from relay_client.web.schemas import BOOK, RECORDS
+from relay_client.web.schemas import BOOK, BOOK_ROWS, RECORDS
 from relay_client.web.spool import Spool
-from relay_client.web.stored_rows import spool_records, spool_samples, spool_updates
+from relay_client.web.stored_rows import StoredRows, spool_records, spool_samples, spool_updates
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -91,7 +92,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
                 raise ApiError(404, error.code, str(error), "ticker" if at_ns is None else "at") from error
         return JSONResponse(found.as_dict())
 
-    @router.get("/book-samples", responses=RECORDS)
+    @router.get("/book-samples", responses=BOOK_ROWS)
     async def samples(query: Annotated[SamplesQuery, Query()]) -> Response:
         """The best levels of the stored book at regular times of up to one day; null where it is not known."""
         span = _authorize_and_check_span(query)
@@ -103,7 +104,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
             reading = spool_samples(
                 client._context, span["ticker"], span_to_range(span), every_ns=every_ns, depth=query.depth
             )
-            found = await run_async(reading)
+            found = await _with_least_grade(client, await run_async(reading), span, query.grade)
         return pages_response(found.pages, query.format, name=file_name(span, "book samples"), summary=found.summary)
 
     @router.get("/depth-map")
@@ -123,7 +124,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         )
         return await run_async(reading)
 
-    @router.get("/book-updates", responses=RECORDS)
+    @router.get("/book-updates", responses=BOOK_ROWS)
     async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
         """The stored book at the start and its updates, with one row for each level."""
         span = _authorize_and_check_span(query)
@@ -131,6 +132,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
             stored = await stored_count(client, KINDS["book"], span)
             query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
             found = await run_async(spool_updates(client._context, span["ticker"], span_to_range(span)))
+            found = await _with_least_grade(client, found, span, query.grade)
         pages = _level_pages(found.pages)
         return pages_response(pages, query.format, name=file_name(span, "book updates"), summary=found.summary)
 
@@ -139,13 +141,20 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         """Stored best bids and asks of up to one day."""
         span = _authorize_and_check_span(query)
         with attribute_errors_to_parameter("ticker"):
-            report = await client.completeness(**span, kind=QUOTE.name)
+            report = await client.completeness(**span, kind=QUOTE.name, grade=query.grade)
             query.check_size(report.stored, rows_max(query.format), "quotes")
             found = await run_async(spool_records(client._context, QUOTE, report, span_to_range(span)))
         pages = (page.select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"]) for page in found.pages)
         return pages_response(pages, query.format, name=file_name(span, "quotes"), summary=found.summary)
 
     return router
+
+
+async def _with_least_grade(client: AsyncClient, found: StoredRows, span: dict[str, Any], grade: str) -> StoredRows:
+    """Grade a book only on request, because that reads the last rows of each of its runs."""
+    if grade == Grade.RECEIVED:
+        return found
+    return found.with_grades(await client.completeness(**span, kind="book", grade=grade))
 
 
 def _authorize_and_check_span(query: SpanQuery) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Caller, Role
 from relay.errors import RelayError
+from relay.model.graded_time import GradedTime
 from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range, subtract, union
 from relay.tables.port import StoredSeries, StoredSource
@@ -22,6 +23,7 @@ from relay_client.stored.derived import find_derivable
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lives import cover_holes_after_market_end
 from relay_client.values.recording import RecordingHole, RecordingProblem
+from relay_client.web.graded_cells import CellGrades, build_cell_grades
 from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 from relay_client.web.queries import KindSpan, SeriesQuery, SpanQuery
 from relay_client.web.rights import require_access
@@ -56,7 +58,10 @@ _Within = Annotated[
 
 
 class SeriesDays(BaseModel):
-    """One ticker and data kind, or one period of its bars. `days` is each UTC day's stored share."""
+    """One ticker and data kind, or one period of its bars. `days` is each UTC day's stored share.
+
+    If they were asked for, `grades` has the share of each grade, and `cell_grades` the grades of each of the `cells`.
+    """
 
     ticker: str
     kind: str
@@ -67,6 +72,8 @@ class SeriesDays(BaseModel):
     size_bytes: int
     days: list[float]
     cells: list[Cell]
+    grades: dict[str, float] | None = None
+    cell_grades: list[CellGrades] | None = None
 
 
 class Calendar(BaseModel):
@@ -87,7 +94,8 @@ class Calendar(BaseModel):
 class SpanSummary(BaseModel):
     """A time range with one state, and the `sources` of its rows.
 
-    A recording adds `expected` and `reason` to a hole.
+    A recording adds `expected` and `reason` to a hole. If they were asked for, a stored span has the share of each of
+    its `grades`, and `grade_text` says them in words.
     """
 
     start: datetime
@@ -96,6 +104,8 @@ class SpanSummary(BaseModel):
     sources: tuple[str, ...]
     expected: datetime | None
     reason: str
+    grades: dict[str, float] | None = None
+    grade_text: str | None = None
 
 
 class Spans(BaseModel):
@@ -157,18 +167,20 @@ def data_routes(client: AsyncClient) -> APIRouter:
 def _stored_routes(client: AsyncClient) -> APIRouter:
     router = APIRouter()
 
-    @router.get("/inventory")
+    @router.get("/inventory", response_model_exclude_unset=True)
     async def inventory(
         tickers: _Name = "*",
         last_day: Annotated[date | None, Query(ge=date(1990, 1, 1), le=date(2099, 1, 1))] = None,
         days: Annotated[int, Query(ge=1, le=366)] = 42,
         within: _Within = None,
+        *,
+        grades: Annotated[bool, Query(description="Also tell the grades, which takes longer")] = False,
     ) -> Calendar:
         """What is stored, with the completeness of each day up to `last_day` (today), and of each part of `within`."""
         caller = require_access(Role.READ)
         now = datetime.now(UTC)
         with attribute_errors_to_parameter("tickers"):
-            stored = await run_async(read_series(client._context, tickers, timeout_s=None))
+            stored = await run_async(read_series(client._context, tickers, with_grades=grades, timeout_s=None))
         found = [one for one in stored if caller.may_use(one.ticker)]
         found = await run_async(cover_holes_after_market_end(client._context, found))
         if within == "fit":
@@ -186,7 +198,12 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         def describe(series: StoredSeries) -> SeriesDays:
             shares = [cell.share for cell in build_calendar_cells(series, day_ranges, (), now_ns)]
             cells = build_calendar_cells(series, list(columns.values()), holes, now_ns) if columns else []
-            return _series_days(series, shares, cells)
+            described = _series_days(series, shares, cells)
+            if grades:
+                graded = series.grades
+                described.grades = graded.shares()
+                described.cell_grades = build_cell_grades(graded, list(columns.values())) if columns else []
+            return described
 
         return Calendar(
             first_day=first_day,
@@ -198,7 +215,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
             series=await asyncio.to_thread(list, map(describe, found[:_SERIES_MAX])),
         )
 
-    @router.get("/spans")
+    @router.get("/spans", response_model_exclude_unset=True)
     async def spans(query: Annotated[SeriesQuery, Query()]) -> Spans:
         """A range of one series, divided into stored spans with their sources, and missing ones with their states.
 
@@ -211,7 +228,9 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         with attribute_errors_to_parameter("kind"):
             kind = "ohlc" if period else checked_kind(query.kind).name
         with attribute_errors_to_parameter("ticker"):
-            stored = await client.inventory(span["ticker"], kind=kind)
+            reading = read_series(client._context, span["ticker"], kind=kind, with_grades=query.grades, timeout_s=None)
+            stored = await run_async(reading)
+        stored = await run_async(cover_holes_after_market_end(client._context, stored))
         nothing = StoredSeries(span["ticker"], kind, period, Range(0, 0), 0, 0, ())
         series = next((one for one in stored if one.period_seconds == period), nothing)
         within = Range(span["start"], span["end"])
@@ -219,7 +238,8 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
             series = await _with_derivable_bars(client, series, within)
         holes = await _reported_holes(client, caller)
         found = await asyncio.to_thread(split_into_state_ranges, series, within, holes)
-        return Spans(count=len(found), spans=[_span_summary(one) for one in found[-_SPANS_MAX:]])
+        graded = series.grades if query.grades else None
+        return Spans(count=len(found), spans=[_span_summary(one, graded) for one in found[-_SPANS_MAX:]])
 
     return router
 
@@ -326,8 +346,8 @@ async def _reported_holes(client: AsyncClient, caller: Caller) -> list[Recording
     return [hole for recording in recordings for hole in recording.holes]
 
 
-def _span_summary(span: StateRange) -> SpanSummary:
-    return SpanSummary(
+def _span_summary(span: StateRange, graded: GradedTime | None) -> SpanSummary:
+    summary = SpanSummary(
         start=from_ns(span.within.start_ns),
         end=from_ns(span.within.end_ns),
         state=span.state,
@@ -335,6 +355,11 @@ def _span_summary(span: StateRange) -> SpanSummary:
         expected=span.hole.expected if span.hole else None,
         reason=span.hole.reason if span.hole else "",
     )
+    if graded is not None and span.state in ("stored", "provisional"):
+        own = graded.inside(span.within)
+        summary.grades = own.shares()
+        summary.grade_text = str(own)
+    return summary
 
 
 def _series_days(series: StoredSeries, days: list[float], cells: list[Cell]) -> SeriesDays:

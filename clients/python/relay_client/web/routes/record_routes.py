@@ -37,7 +37,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         span = query.span()
         query.check_size((span["end"] - span["start"]) // SECOND_NS, _TICK_SECONDS_MAX, "seconds")
         with attribute_errors_to_parameter("ticker"):
-            report = await client.completeness(**span)
+            report = await client.completeness(**span, grade=query.grade)
             query.check_size(report.stored, rows_max(query.format), "ticks")
             found = await run_async(spool_records(client._context, TICK, report, span_to_range(span)))
         # Check the limit again, because more rows may have been stored since they were counted.
@@ -56,7 +56,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         kind, span = query.records()
         with attribute_errors_to_parameter("ticker"):
             query.check_size(await stored_count(client, kind, span), rows_max(query.format), "records")
-            report = await client.completeness(**span, kind=kind.name)
+            report = await client.completeness(**span, kind=kind.name, grade=query.grade)
             reading = spool_records(client._context, kind, report, span_to_range(span), after_end=query.after_end)
             found = await run_async(reading)
         query.check_size(found.pages.rows, rows_max(query.format), "records")

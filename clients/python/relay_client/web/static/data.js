@@ -15,7 +15,7 @@ export function show({ roles }) {
     await calendar.draw();
   });
   showRange(roles.includes("submit"), () => calendar.draw());
-  poll("inventory", 15, () => calendar.draw());
+  poll("inventory", 15, () => calendar.refresh());
   poll("spans", 15, refreshSpans);
   if (roles.includes("submit")) showFetches();
   if (roles.includes("admin")) showRecordings();

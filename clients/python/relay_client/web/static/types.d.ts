@@ -28,9 +28,10 @@ interface Snippets { python: string; sql: string | null; command: string }
 interface ContractRow { time: string; rate: string; interval_seconds: number | null; is_special: boolean | null; amount: string }
 type SpanState = "stored" | "provisional" | "absent" | "missing" | "fetching" | "waiting" | "lost";
 interface Cell { share: number; hole: SpanState | null; parts: [state: SpanState, slices: number][]; times: string[] }
-interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; cells: Cell[] }
+interface CellGrades { text: string; parts: [grade: string, slices: number][] }
+interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; cells: Cell[]; cell_grades?: CellGrades[] }
 interface Inventory { within: string; columns: string[]; count: number; rows: number; size_bytes: number; series: StoredSeries[] }
-interface Spans { count: number; spans: (TimeRange & { state: SpanState; sources: string[]; expected: string | null; reason: string })[] }
+interface Spans { count: number; spans: (TimeRange & { state: SpanState; sources: string[]; expected: string | null; reason: string; grade_text?: string })[] }
 interface DayVerdict {
   ticker: string; kind: string; day: string; verdict: "agrees" | "differs" | "unchecked"; confirmed_share: number; difference_count: number;
   witnessed_share: number; has_probable_convention: boolean;

@@ -174,3 +174,17 @@ def test_a_fetch_shows_its_progress_and_is_cancelled(page, world, monkeypatch):
     expect(page.locator("#fetch-list td")).to_contain_text(["trades, back-fill", "25.6%", "10 min", "<b>slow</b>"])
     page.get_by_role("button", name=f"Cancel trades of {BTC}").click()
     expect(page.locator("#fetch-list")).to_have_text("Nothing is being fetched.")
+
+
+def test_the_calendar_and_the_selection_show_grades_and_a_poll_keeps_them(page):
+    page.clock.install()
+    page.goto("/data?tickers=eth/usdt&ticker=ETH/USDT.BINANCE&kind=tick&from=2023-01-01&to=2027-01-01")
+    proved = page.locator('#inventory [data-grade="proved"]').first
+    expect(proved).to_be_visible()
+    expect(page.locator('#inventory [title*="% proved"]').first).to_be_visible()
+    expect(page.locator("#grade-key")).to_contain_text("Checked")
+    expect(page.locator("#span-list")).to_contain_text("100 % proved")
+    with page.expect_response(re.compile("/api/inventory")) as polled:
+        page.clock.fast_forward(16_000)
+    assert "grades" not in polled.value.url
+    expect(proved).to_be_visible()

@@ -12,6 +12,8 @@ const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "
 const FIRST_CELL = 2;
 /** A series with a newer row is taken to be still recorded. */
 const LIVE_SECONDS = 300;
+/** Grading costs the server more than the rest, so a poll keeps the last grades for this long. */
+const GRADES_SECONDS = 300;
 const PERIODS = { "1s": 1, "5s": 5, "15s": 15 };
 const HELP = "Arrow keys move, Enter opens a cell, Escape goes back.";
 const HOURS_HELP = "Click an hour to see the market at that time. Shift-click or Space selects it.";
@@ -23,6 +25,9 @@ export class Calendar {
   #cursor = { row: 0, column: FIRST_CELL };
   #requests = 0;
   #verdicts = new Verdicts();
+  /** By series and column. @type {Map<string, CellGrades>} */
+  #grades = new Map();
+  #gradedAt = -Infinity;
 
   /** @param {(series: StoredSeries, start: number, end: number) => void} onChoose */
   constructor(onChoose) {
@@ -37,14 +42,21 @@ export class Calendar {
     byId("later").onclick = () => this.#show(shifted(this.#within, 1));
   }
 
-  async draw() {
+  refresh() {
+    return this.draw(now() - this.#gradedAt >= GRADES_SECONDS);
+  }
+
+  async draw(withGrades = true) {
     const text = parameter("tickers").toUpperCase();
     const tickers = text.includes("*") ? text : `*${text}${text && "*"}`;
     // Bookmarks of earlier releases name a day.
     const within = parameter("within") || parameter("day").slice(0, 7) || "fit";
     const request = ++this.#requests;
-    const calendar = await get("inventory", { tickers, within, days: "1" });
+    // If a poll overtakes this request, it must ask for the grades instead.
+    if (withGrades) this.#gradedAt = -Infinity;
+    const calendar = await get("inventory", { tickers, within, days: "1", ...(withGrades && { grades: "true" }) });
     if (request !== this.#requests) return;
+    if (withGrades) this.#keepGrades(calendar.series, calendar.columns);
     await attempt("verdicts", () => this.#verdicts.read(tickers, calendar.within));
     if (request !== this.#requests) return;
     this.#within = calendar.within;
@@ -63,6 +75,13 @@ export class Calendar {
     fillTable("inventory", rows, text ? `Nothing is stored for “${text}”.` : "Nothing is stored yet. Fetch a range below.");
     const current = this.#moveTo(this.#cursor.row, this.#cursor.column);
     if (hadFocus) current?.focus({ preventScroll: true });
+  }
+
+  /** @param {StoredSeries[]} found @param {string[]} columns */
+  #keepGrades(found, columns) {
+    this.#gradedAt = now();
+    this.#grades.clear();
+    for (const series of found) series.cell_grades?.forEach((grades, at) => this.#grades.set(cellKey(series, columns[at]), grades));
   }
 
   /** @param {string} within */
@@ -120,9 +139,11 @@ export class Calendar {
     const complete = share && share < 0.001 ? "under 0.1" : Math.floor(share * 1000) / 10;
     const when = name.replace(/T(\d\d)/, " $1:00");
     const verdict = this.#verdicts.markOf(series, name);
-    const notes = [`${complete}% complete`, hole && `some is ${STATES[hole]}`, verdict?.words].filter(Boolean);
+    const grades = this.#grades.get(cellKey(series, name));
+    const band = grades && gradeBand(grades);
+    const notes = [`${complete}% complete`, hole && `some is ${STATES[hole]}`, verdict?.words, band && `grades: ${grades.text}`].filter(Boolean);
     const title = `${series.ticker} ${nameOf(choiceOf(series))}, ${when}: ${notes.join("; ")}`;
-    const marks = verdict ? [verdict.mark] : [];
+    const marks = [...(band ? [band] : []), ...(verdict ? [verdict.mark] : [])];
     const attributes = { title, "aria-label": title, tabindex: "-1" };
     const slices = parts.map(([state, count]) => element("i", { class: state, style: `flex:${count}` }));
     const choose = () => this.onChoose(series, ...rangeOf(name));
@@ -162,6 +183,15 @@ export class Calendar {
     event.preventDefault();
     this.#moveTo(this.#cursor.row + down, this.#cursor.column + right)?.focus();
   }
+}
+
+/** @param {StoredSeries} series @param {string} column */
+const cellKey = (series, column) => `${series.ticker} ${choiceOf(series)} ${column}`;
+
+/** Returns the line along a cell's lower edge, unless none of it is more than received. @param {CellGrades} grades */
+function gradeBand({ parts }) {
+  if (!parts.some(([grade]) => grade === "proved" || grade === "checked")) return undefined;
+  return element("span", { class: "grades" }, ...parts.map(([grade, count]) => element("span", { "data-grade": grade, style: `flex:${count}` })));
 }
 
 /** Returns what can have the focus, by row. */

@@ -102,7 +102,7 @@ async function drawSpans() {
   /** @type {Spans | undefined} */
   let found;
   try {
-    if (chosen) found = await get("spans", chosen);
+    if (chosen) found = await get("spans", { ...chosen, grades: "true" });
   } finally {
     if (request === requests) fillSpans(found, chosen);
   }
@@ -116,6 +116,7 @@ function fillSpans(found, chosen) {
     ...edgesOf(chosen.ticker, chosen.period ?? chosen.kind, span),
     element("span", { class: "key" }, element("i", { class: span.state }), stateOf(span)),
     span.sources.join(", ") || span.reason || "–",
+    span.grade_text || "–",
   ]);
   if (found.count > rows.length) rows.unshift([`Narrow the range to see ${whole(found.count - rows.length)} earlier spans`]);
   fillTable("span-list", rows, "");
