@@ -245,7 +245,8 @@ def test_replaced_trades_take_the_claim_that_they_were_complete_with_them(lake):
     lake.load(without_ids([20, 21, 59, 60]), replace=True)
     assert (measured().stored, measured().missing_ranges) == (63, (Range((T0 + 20) * 10**9, (T0 + 60) * 10**9 + 1),))
     lake.load(without_ids([20, 21, 59, 60]), complete=True)
-    assert measured().is_complete
+    # With times in whole seconds, the file may begin within its first one.
+    assert measured().missing_ranges == (Range((T0 + 20) * 10**9, (T0 + 21) * 10**9),)
 
 
 @pytest.mark.parametrize("complete", [False, True])
