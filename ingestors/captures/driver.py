@@ -280,9 +280,9 @@ class OfflineMessages:
             self._count(f"{self._kind.name} messages with a contradicted timestamp, stored as gaps")
         self._store_rows()
 
-    def on_witnessed(self, now_ns: int, *, is_recent: bool) -> None:
+    def on_witnessed(self, now_ns: int, *, is_doubted: bool) -> None:
         """Apply the live feed's recorded check of whether a quiet channel was still working."""
-        self._engine.on_witnessed(now_ns, is_recent=is_recent)
+        self._engine.on_witnessed(now_ns, is_doubted=is_doubted)
 
     def break_run(self, reason: str) -> None:
         """End the unbroken run of messages because some may be missing, and add the reason to the import's report."""

@@ -291,7 +291,7 @@ class _MessageReader(_FeedReader):
         if "silent_ns" in note:
             self._silence = RecordedSilence(line.time_ns)
         elif "is_unproved" in note:
-            self._messages.on_witnessed(line.time_ns, is_recent=not note["is_unproved"])
+            self._messages.on_witnessed(line.time_ns, is_doubted=bool(note["is_unproved"]))
         elif "quote" in note:
             self._resubscribed_ns = 0
             self._on_messages([Quote.FromString(base64.b64decode(note["quote"]))])

@@ -32,14 +32,22 @@ _PRODUCT = ("relay.", "ingestors.")
 
 
 def safety(world):
-    """Nothing is stored twice or made up, and what is called complete equals the exchange's truth."""
+    """Nothing is stored twice or made up, and what is called complete equals the exchange's truth.
+
+    Received time may lack what nothing has revealed. Proved time has no exception.
+    """
     yield from world.tables.conflicts
     for ticker, market in world.markets.items():
         yield from _trades(world, market)
         yield from _quotes(world, market)
         times = [book.time_ns for book in market.books]
-        for time_ns, best in _stored_books(world, ticker, times):
-            if best != _book_at(market, time_ns).best and not _is_unrevealed_delta(world, market, time_ns):
+        stored = _stored_books(world, ticker, times)
+        wrong = [time_ns for time_ns, best in stored if best != _book_at(market, time_ns).best]
+        proved = world.tables.proved_time(feed_name(ticker, "book"), _book_reader(world, ticker)) if wrong else ()
+        for time_ns in wrong:
+            if _is_inside(time_ns, proved):
+                yield f"safety: the stored book of {ticker} is called proved at {_at(time_ns)}, and is wrong"
+            elif not _is_unrevealed_delta(world, market, time_ns):
                 yield f"safety: the stored book of {ticker} is wrong at {_at(time_ns)}"
 
 
@@ -239,6 +247,10 @@ def _trades(world, market):
         for trade in _between(market.trades, span.start_ns, span.end_ns):
             if trade.serial not in stored and not _is_unrevealed(world, market, trade):
                 yield f"safety: {market.ticker} is called complete at {_at(trade.time_ns)}, and lacks a trade"
+    for span in world.tables.proved_time(market.ticker):
+        for trade in _between(market.trades, span.start_ns, span.end_ns):
+            if trade.serial not in stored:
+                yield f"safety: {market.ticker} is called proved at {_at(trade.time_ns)}, and lacks a trade"
 
 
 def _quotes(world, market):
@@ -263,18 +275,22 @@ def _quotes(world, market):
                 yield f"safety: {feed} is called complete at {_at(book.time_ns)}, and lacks a quote"
 
 
-def _stored_books(world, ticker, times):
-    """Yield the best levels at those of the times at which a read gives a book."""
+def _book_reader(world, ticker):
     messages = sorted(world.tables.rows[feed_name(ticker, "book")].values(), key=attrgetter("timestamp", "number"))
-    if not messages or not times:
-        return
     table = BOOK.storage.series_table(messages, [0] * len(messages), range(len(messages)))
 
     def read(within, columns):
         inside = table.filter((pc.field("time_ns") >= within.start_ns) & (pc.field("time_ns") < within.end_ns))
         return inside if columns is None else inside.select(columns.names), within.end_ns
 
-    stretches = read_stretches(read, Range(times[0], times[-1] + 1))
+    return read
+
+
+def _stored_books(world, ticker, times):
+    """Yield the best levels at those of the times at which a read gives a book."""
+    if not world.tables.rows[feed_name(ticker, "book")] or not times:
+        return
+    stretches = read_stretches(_book_reader(world, ticker), Range(times[0], times[-1] + 1))
     for time_ns, cursor in zip(times, sampled(stretches, times), strict=True):
         if cursor is not None:
             yield time_ns, cursor.levels.best()
@@ -375,6 +391,10 @@ def _may_be_mute(world, feed, time_ns):
     patience = 11 * MINUTE if market.pause > 5 * SECOND or was_delisted else 2 * MINUTE
     muted = world.faults.muted.get(feed, ())
     return any(muted_ns <= time_ns < _after_polls(world, market, muted_ns, patience) for muted_ns in muted)
+
+
+def _is_inside(time_ns, ranges):
+    return any(one.start_ns <= time_ns < one.end_ns for one in ranges)
 
 
 def _book_at(market, time_ns):

@@ -439,7 +439,7 @@ class Ingestor:
         if request.type == DataRequest.PAST:
             exchange = self._world.exchanges[request.ticker.rpartition(".")[2]]
             return await fetch_past(exchange, request, LogClient(self._world.log, self.process), self.process.clock)
-        if request.type == DataRequest.HISTORICAL:
+        if request.historical.period_seconds:
             asked = Range(request.historical.start_time, request.historical.end_time)
             row = coverage_row(request.job_id, asked, attempt=request.attempt, ticker=request.ticker)
             self._world.tables.commit(row, with_bars=False)

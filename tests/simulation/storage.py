@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import defaultdict, deque
+from dataclasses import replace
 
 import numpy as np
 import pyarrow as pa
@@ -26,6 +27,7 @@ from relay.protocol.past_rows import is_from_feed
 from relay.protocol.record_batch import batch_messages
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
+from relay.tables.read.grading import grade_time
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.rows.coverage import coverage_row
 from relay.tables.rows.loss_marks import loss_row
@@ -39,6 +41,7 @@ from spark_jobs.ticks.checks import messages_of
 from tests.simulation.scheduler import MS, SECOND, Pipe
 from tests.support.stored.tables import MemoryTables
 
+_ALWAYS = Range(0, 2**63 - 1)
 _KIND_OF = {kind.message: kind.name for kind in KINDS.values()}
 
 
@@ -158,6 +161,16 @@ class Tables(MemoryTables):
 
     def complete_time(self, feed):
         """Return the ranges that a read would call complete."""
+        return proved_time(KINDS[split_feed(feed)[1]], self._evidence(feed), _ALWAYS)
+
+    def proved_time(self, feed, read=None):
+        """Return the ranges that have the grade "proved". A book needs its rows."""
+        ticker, name = split_feed(feed)
+        evidence = replace(self._evidence(feed), read=read)
+        complete = proved_time(KINDS[name], evidence, _ALWAYS)
+        return grade_time(KINDS[name], ticker, evidence, complete, within=_ALWAYS).proved
+
+    def _evidence(self, feed):
         runs = self.runs(feed)
         # A feed's span has an effect only at the end of a run.
         at_ends = {run.last: self._spans[feed][run.last] for run in runs if run.last in self._spans[feed]}
@@ -172,7 +185,7 @@ class Tables(MemoryTables):
         ]
         gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
         claims = unrefuted_spans_from_dicts([*spans, *self._fetched_spans[feed]], gaps)
-        return proved_time(KINDS[split_feed(feed)[1]], Evidence(runs, claims), Range(0, 2**63 - 1))
+        return Evidence(runs, claims)
 
     def _archive(self):
         if self.is_lagging or self.is_away or self._log.is_away:

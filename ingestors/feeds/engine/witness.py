@@ -1,12 +1,12 @@
-"""Distinguishes a mute quote or book channel from a quiet market, by witnesses' best prices (decision 0076).
+"""The watchdog of one quote or book channel: finds that it is silent while its market moves (decision 0076).
 
 ::
 
-    silent ──(a witness agrees)──► proved quiet
+    silent ──(a witness agrees)──► quiet
        └────(a witness differs)──► suspected ──(no message follows on the connection)──► mute
 
 REST may lag, so it must differ twice. Hidden orders trade without a quote change, so a witness that agrees outweighs
-trades. While a channel is suspected, its silence is not recorded as complete.
+trades. The watchdog raises no grade: a silence that it has not doubted is only received.
 
 Times are monotonic.
 """
@@ -18,6 +18,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX
 from relay.protocol.backoff import backoff_ns
 
 __all__ = ["BOOK_RULES", "QUOTE_RULES", "BestLevels", "MuteChannelDetector", "WatchRules", "WitnessResult"]
@@ -40,11 +41,13 @@ Hidden orders, which change no quote, trade less often.
 _TRADING_SECONDS_MAX = 30
 """Once the market has traded in this many different seconds, an unchanged witness is treated as frozen."""
 _UNWITNESSED_NS = 10 * SECOND_NS
-"""After a failed poll, a silence of this length is unconfirmed, and a single trade marks the channel as mute."""
+"""After a failed poll, a silence of this length can be doubted, and a single trade marks the channel as mute."""
 _FIRST_POLL_NS = SECOND_NS
 """How long to wait for a subscription's first state before polling REST for it."""
-_UNPROVED_NS = 30 * SECOND_NS
-"""How long a silence may last without a witness: twice the usual time between polls."""
+_UNASKED_NS = 30 * SECOND_NS
+"""The same while no poll has failed: twice the usual time between polls."""
+_USUAL_SILENCES = 8
+"""A silence is unusual once it is this many times as long as the channel's longest recent one."""
 _RESUBSCRIBE_NS = 5 * SECOND_NS
 _RESUBSCRIBE_MAX_NS = 300 * SECOND_NS
 _BACKOFF_RESET_NS = 20 * SECOND_NS
@@ -132,7 +135,6 @@ class _SilenceEvidence:
     trading_seconds: int = 0
     traded_ns: int = 0
     is_unanswered: bool = False
-    resumed_ns: int = 0
 
     def is_quiet(self, now_ns: int) -> bool:
         """Return whether trades are rare enough to trust a witness that shows no change, and might be frozen."""
@@ -146,7 +148,7 @@ class MuteChannelDetector:
         has_amounts: the channel and its witnesses follow the amounts too. Otherwise only prices are compared.
 
     Attributes:
-        proved_ns: the time up to which the channel is known to have missed nothing.
+        agreed_ns: the time of the channel's last message, or of the last witness that has agreed with it.
         is_mute: the channel is mute and awaits resubscription. The caller resets this if it recovers first.
     """
 
@@ -156,11 +158,12 @@ class MuteChannelDetector:
         self._silence = _SilenceEvidence(now_ns)
         self._polled_ns = 0
         self._lag_ns = _LAG_NS
+        self._usual_silence_ns = 0
         self._levels_at_mute: BestLevels | None = None
         self._answer: _PolledBestLevels | None = None
         self._mutes = 0
         self._resubscribed_ns = 0
-        self.proved_ns = now_ns
+        self.agreed_ns = now_ns
         self.is_mute = False
 
     @property
@@ -172,43 +175,46 @@ class MuteChannelDetector:
     def has_unexplained_trade(self) -> bool:
         """Whether the market has traded clearly after the channel's last message, and after its last confirmation."""
         traded_ns = self._silence.traded_ns
-        return traded_ns > self.proved_ns and self.is_settled(traded_ns - _SETTLE_NS)
+        return traded_ns > self.agreed_ns and self.is_settled(traded_ns - _SETTLE_NS)
 
     def reset_silence(self, since_ns: int, now_ns: int) -> None:
         """Reset the silence, because a message arrived after ``since_ns`` or the subscription has not begun."""
         self._silence = _SilenceEvidence(now_ns)
-        self.proved_ns = max(self.proved_ns, since_ns)
+        self.agreed_ns = max(self.agreed_ns, since_ns)
 
-    def on_resumed(self, paused_ns: int, now_ns: int) -> None:
-        """Extend the deadline after a process pause, when no witness could be asked and messages may have queued."""
-        is_first = self._silence.resumed_ns <= self.proved_ns
-        if is_first and not self.is_unproved(paused_ns):
-            self._silence.resumed_ns = now_ns
+    def on_message(self, since_ns: int, now_ns: int) -> None:
+        """Learn how long the channel's silences are, and reset the present one."""
+        fading_ns = self._usual_silence_ns - self._usual_silence_ns // _USUAL_SILENCES
+        self._usual_silence_ns = max(fading_ns, now_ns - self._silence.since_ns)
+        self.reset_silence(since_ns, now_ns)
 
     def is_settled(self, seen_ns: int) -> bool:
         """Return whether a witness at ``seen_ns`` has had time to reflect the channel's last message."""
         return seen_ns - self._silence.since_ns >= _SETTLE_NS
 
-    def is_unproved(self, now_ns: int) -> bool:
-        """Return whether witnesses have failed to confirm the silence, so that the channel may have been mute."""
+    @property
+    def doubted_from_ns(self) -> int:
+        """From when the silence counts as missing if a message ends it; ``INT64_MAX`` if nothing speaks against it.
+
+        A witness may have shown a change. Without any witness, a trade or the channel's own rate may suggest one.
+        """
         silence = self._silence
         if silence.suspicion is not None and silence.suspicion.is_overdue:
-            return True
-        return now_ns >= self.unproved_from_ns
-
-    @property
-    def unproved_from_ns(self) -> int:
-        """When the silence will have lasted too long without a witness."""
-        silence = self._silence
-        since_ns = max(self.proved_ns, silence.since_ns, silence.resumed_ns)
-        return since_ns + (_UNWITNESSED_NS if silence.is_unanswered else _UNPROVED_NS)
+            return 0
+        unwitnessed_ns = max(self.agreed_ns, silence.since_ns)
+        unwitnessed_ns += _UNWITNESSED_NS if silence.is_unanswered else _UNASKED_NS
+        if silence.traded_ns > self.agreed_ns:
+            return unwitnessed_ns
+        if self.agreed_ns > silence.since_ns or not self._usual_silence_ns:
+            return INT64_MAX
+        return max(unwitnessed_ns, silence.since_ns + _USUAL_SILENCES * self._usual_silence_ns)
 
     def poll_due_ns(self, *, is_waiting: bool) -> int:
         """Return when the exchange is to be asked. ``is_waiting``: the subscription has sent nothing yet."""
         silence = self._silence
         if silence.suspicion is not None:
             return max(self._polled_ns, silence.suspicion.since_ns) + _CONFIRM_NS
-        checked_ns = max(self._polled_ns, self.proved_ns)
+        checked_ns = max(self._polled_ns, self.agreed_ns)
         if checked_ns > silence.since_ns:
             return checked_ns + self._rules.poll_ns
         return silence.since_ns + (_FIRST_POLL_NS if is_waiting else self._rules.silence_ns + self._lag_ns)
@@ -225,10 +231,6 @@ class MuteChannelDetector:
     def on_unanswered(self, now_ns: int) -> None:
         """Record a poll that failed, or whose answer lacks the market."""
         self._polled_ns = now_ns
-        self._silence.is_unanswered = True
-
-    def on_answer_late(self) -> None:
-        """Treat a slow poll as failed."""
         self._silence.is_unanswered = True
 
     def on_answer(
@@ -252,7 +254,7 @@ class MuteChannelDetector:
         answer.may_be_old = not self._are_levels_equal(own, shown) and answer.since_ns < self._silence.since_ns
         seen_ns = asked_ns - self._lag_ns
         # Ignore a REST answer that is not clearly newer than the channel's last confirmation.
-        if seen_ns > self.proved_ns + _SETTLE_NS:
+        if seen_ns > self.agreed_ns + _SETTLE_NS:
             self._compare_with_witness(own, shown, seen_ns, now_ns, is_prompt=False)
         return WitnessResult.NOTHING
 
@@ -280,7 +282,7 @@ class MuteChannelDetector:
         is_recent = now_ns - silence.traded_ns < _TRADING_PAUSE_NS
         silence.trading_seconds = silence.trading_seconds + 1 if is_recent else 1
         silence.traded_ns = now_ns
-        is_only_witness = silence.is_unanswered and not has_sibling and now_ns - self.proved_ns >= _UNWITNESSED_NS
+        is_only_witness = silence.is_unanswered and not has_sibling and now_ns - self.agreed_ns >= _UNWITNESSED_NS
         if is_only_witness or silence.trading_seconds >= _TRADING_SECONDS_MAX:
             self._record_mute_suspicion(None, now_ns, is_confirmed=True)
         elif silence.trading_seconds >= _TRADING_SECONDS:
@@ -302,7 +304,7 @@ class MuteChannelDetector:
             answer.may_be_old |= not answer.is_newer
         self.reset_silence(0, now_ns)
         self.is_mute = True
-        if self.proved_ns - self._resubscribed_ns >= _BACKOFF_RESET_NS:
+        if self.agreed_ns - self._resubscribed_ns >= _BACKOFF_RESET_NS:
             self._mutes = 0
         return True
 
@@ -340,7 +342,7 @@ class MuteChannelDetector:
         silence.suspicion = None
         self._levels_at_mute = None
         if silence.is_quiet(now_ns):
-            self.proved_ns = max(self.proved_ns, seen_ns)
+            self.agreed_ns = max(self.agreed_ns, seen_ns)
 
     def _record_mute_suspicion(self, shown: BestLevels | None, now_ns: int, *, is_confirmed: bool) -> None:
         suspicion = self._silence.suspicion or _MuteSuspicion(now_ns, shown, is_confirmed)
@@ -358,7 +360,7 @@ class MuteChannelDetector:
             self._record_mute_suspicion(None, now_ns, is_confirmed=True)
             return WitnessResult.NOTHING
         # A recently mute channel may still be mute, so require two equal answers before treating the market as quiet.
-        was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNPROVED_NS
+        was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNASKED_NS
         is_quiet = silence.is_quiet(now_ns) and not (first is None and was_mute)
         return WitnessResult.PRESENT_STATE if is_quiet else WitnessResult.NOTHING
 

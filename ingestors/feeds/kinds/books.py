@@ -175,10 +175,6 @@ class BookFeed(WitnessedFeed):
         return BestLevels.of(best, levels.decimals) if is_known else None
 
     @property
-    def chain(self) -> int | None:
-        return self._driver.engine.breaks if self.phase is FeedPhase.UP else None
-
-    @property
     def received_ns(self) -> int:
         if (lane := self.gate.opened) is not None and (received_ns := lane.native.book_received_ns(lane.symbol)):
             return received_ns

@@ -125,9 +125,7 @@ class MessageFeed(WitnessedFeed):
             quiet_until_ns=engine.quiet_until_ns,
             gap_count=engine.gap_count,
         )
-        # Do not log a heartbeat ahead of the rows that wait for a witness.
-        if not self.awaits_witness:
-            self.output.log_heartbeat(stamped)
+        self.output.log_heartbeat(stamped)
 
     def stop(self) -> None:
         self._interrupt(FeedPhase.DOWN)
@@ -188,25 +186,14 @@ class MessageFeed(WitnessedFeed):
         after = self._engine.order.after
         return None if after is None else after[0]
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:
+    def on_witnessed(self, wall_ns: int, *, is_doubted: bool, lead_ns: int) -> None:
         self.witnessed_ns = wall_ns
-        if is_recent:
-            self._engine.on_witnessed(wall_ns, is_recent=True, lead_ns=lead_ns)
+        if not is_doubted:
+            self._engine.on_witnessed(wall_ns, is_doubted=False, lead_ns=lead_ns)
             return
         # The next message may begin a new run, which a lane cannot do.
         with self.gate.closed():
-            self._engine.on_witnessed(wall_ns, is_recent=False, lead_ns=lead_ns, may_be_proved=may_be_proved)
-
-    @property
-    def awaits_witness(self) -> bool:
-        return self._engine.numbering.awaits_witness
-
-    def settle(self, *, is_proved: bool) -> None:
-        if not self.awaits_witness:
-            return
-        with self.gate.closed():
-            self._engine.numbering.settle(is_proved=is_proved)
-            self._publish_and_log(())
+            self._engine.on_witnessed(wall_ns, is_doubted=True, lead_ns=lead_ns)
 
     @property
     def holds_from(self) -> int | None:
@@ -234,7 +221,6 @@ class MessageFeed(WitnessedFeed):
         )
 
     def cut(self, *, is_proved: bool) -> FeedCut | None:
-        self.settle(is_proved=False)
         with self.gate.closed():
             self._engine.flush_late_state()
         return super().cut(is_proved=is_proved)
@@ -359,7 +345,6 @@ class MessageFeed(WitnessedFeed):
 
         After a pause of this process, its last states have times of receipt at which the connection had already ended.
         """
-        self.settle(is_proved=False)
         numbering = self._engine.numbering
         pinged_ns = self.freshness.answered_ping_ns
         if pinged_ns is None or not numbering.is_unbroken or not self._kind.has_state or is_dated(numbering.last):
@@ -370,7 +355,6 @@ class MessageFeed(WitnessedFeed):
             self.output.log_loss(lost, "pong")
 
     def _interrupt(self, phase: FeedPhase = FeedPhase.CONNECTING) -> None:
-        self.settle(is_proved=False)
         with self.gate.closed():
             self._engine.on_interrupted(phase)
         self._current = b""

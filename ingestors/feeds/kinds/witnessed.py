@@ -27,25 +27,12 @@ class WitnessedFeed(Feed):
     def heard(self) -> int | None:
         """Return a number that changes with each message of the channel; None if no message can be expected."""
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:
+    def on_witnessed(self, wall_ns: int, *, is_doubted: bool, lead_ns: int) -> None:
         """Note that the channel worked until ``wall_ns``. The local clock is at most ``lead_ns`` ahead."""
 
     @property
-    def awaits_witness(self) -> bool:
-        """Whether messages after an unconfirmed silence wait for :meth:`settle` before they are stored."""
-        return False
-
-    def settle(self, *, is_proved: bool) -> None:
-        """Store the messages that wait for a witness: in their run if the silence is proved, or else in a new one."""
-
-    @property
-    def chain(self) -> int | None:
-        """A counter that changes when an update is late or may follow a loss; None if the feed cannot tell."""
-        return None
-
-    @property
     def received_ns(self) -> int:
-        """The wall time at which the last update arrived, for a feed with a :attr:`chain`."""
+        """The wall time at which a book's last update arrived; 0 for quotes."""
         return 0
 
     def on_mute(self) -> None:

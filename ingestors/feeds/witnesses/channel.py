@@ -48,13 +48,10 @@ class ChannelEvidence:
     """A channel and its evidence.
 
     Attributes:
-        needs_witness: its silence is complete only as far as a witness confirms it.
+        needs_witness: it has quotes, whose numbers would not show a loss.
         sibling: the market's other channel, if this process has it.
-        best, chain: the feed's values at the last check. Quotes that wait for a witness keep their earlier values.
-        unchanged_ns: for quotes, the time until which a book update shows that ``best`` was unchanged.
         newer_levels: for quotes, other best levels that the book has shown since their last message.
-        ended_ns: the last check before a silence ended that still needs a witness; otherwise 0.
-        levels: the feed's best levels at the last check, without that exception.
+        levels: the feed's best levels at the last check.
         poll_ns: REST need not be asked before this time.
     """
 
@@ -68,16 +65,12 @@ class ChannelEvidence:
     heard: int | None = None
     compared_ns: int = 0
     traded_ns: int = 0
-    is_unproved: bool = False
-    best: BestLevels | None = None
-    chain: int | None = None
-    unchanged_ns: int = 0
+    is_doubted: bool = False
     newer_levels: BestLevels | None = None
-    ended_ns: int = 0
     levels: BestLevels | None = None
     poll_ns: int = 0
 
     @property
     def is_steady(self) -> bool:
         """Whether nothing is undecided, so that a witness which agrees only extends the confirmed time."""
-        return not (self.ended_ns or self.is_unproved or self.watch.is_mute or self.watch.is_suspected_mute)
+        return not (self.is_doubted or self.watch.is_mute or self.watch.is_suspected_mute)

@@ -9,7 +9,6 @@ from functools import partial
 import structlog
 
 from ingestors.clock import Clock
-from ingestors.engine.pauses import PauseWatch
 from ingestors.engine.timetable import Timetable
 from ingestors.exchanges.quotes import best_of
 from ingestors.feeds.engine.values import Connected, Messages, Stalled
@@ -26,15 +25,10 @@ from relay.protocol.v1.book_pb2 import Quote
 __all__ = ["MuteChannelMonitor"]
 
 _LOG = structlog.get_logger(__name__)
-_LATE_NS = 3 * 10**9
 _CLOCK_STEP_NS = SECOND_NS // 10
 _CHECK_INTERVAL_MAX_NS = 30 * SECOND_NS
 _ROUND_JITTER_NS = SECOND_NS // 4
 _AT_ONCE = 256
-_BOOK_WAIT_NS = 6 * SECOND_NS
-"""How long quotes after an unconfirmed silence wait for a book update to confirm it before they are stored."""
-_ONE_CHECK_NS = 3 * SECOND_NS // 2
-"""The tolerance between quotes and book, which may show the same change in successive checks."""
 
 
 class MuteChannelMonitor:
@@ -55,9 +49,7 @@ class MuteChannelMonitor:
         self._activated: dict[str, None] = {}
         self._traded: dict[str, None] = {}
         self._polls: dict[str, PricePolls] = {}
-        self._swept_ns = 0
         self._timetable = Timetable()
-        self._pauses = PauseWatch()
         self._checked_ns = 0
         self._offset_ns = 0
         self._is_unfinished = False
@@ -122,7 +114,6 @@ class MuteChannelMonitor:
         for start in range(0, len(names), _AT_ONCE):
             now_ns = self._clock.monotonic_ns()
             offset_ns = self._clock.wall_ns() - now_ns
-            self._allow_for_pause(now_ns)
             for name in names[start : start + _AT_ONCE]:
                 self._activated.pop(name, None)
                 if (one := self._watched.get(name)) is not None:
@@ -133,16 +124,13 @@ class MuteChannelMonitor:
     def _pop_due_channels(self) -> list[str]:
         now_ns = self._clock.monotonic_ns()
         offset_ns = self._clock.wall_ns() - now_ns
-        self._allow_for_pause(now_ns)
         # Check all channels after a clock step, because feeds store their confirmed time as wall time.
         has_stepped = abs(offset_ns - self._offset_ns) >= _CLOCK_STEP_NS
-        is_late = any(now_ns - max(polls.asked_ns, self._swept_ns) >= _LATE_NS for polls in self._polls.values())
         self._activated |= dict.fromkeys(self._timetable.take(now_ns // SECOND_NS))
         names = list(self._activated)
-        if has_stepped or is_late or self._is_unfinished:
+        if has_stepped or self._is_unfinished:
             names = list(self._watched)
             self._offset_ns = offset_ns
-            self._swept_ns = now_ns
         self._checked_ns = now_ns
         self._is_unfinished = True
         return names
@@ -154,21 +142,14 @@ class MuteChannelMonitor:
             for one in self._by_ticker.get(ticker, ()):
                 if one.checked_ns < self._checked_ns and one.heard is not None:
                     self._compare_with_trades(one, now_ns)
-                    if one.watch.is_suspected_mute:
+                    if one.watch.is_suspected_mute or one.watch.doubted_from_ns <= now_ns + _CHECK_INTERVAL_MAX_NS:
                         self._activated[one.name] = None
         self._traded.clear()
-
-    def _allow_for_pause(self, now_ns: int) -> None:
-        if paused_ns := self._pauses.on_running(now_ns):
-            for polls in self._polls.values():
-                polls.asked_ns = max(polls.asked_ns, now_ns)
-            for one in self._watched.values():
-                one.watch.on_resumed(now_ns - paused_ns, now_ns)
 
     def _schedule(self, one: ChannelEvidence, now_ns: int) -> None:
         """Schedule a channel's next check and poll, and pass new evidence on to the market's other channel."""
         other = one.sibling
-        if other is not None and one.watch.proved_ns > other.compared_ns and not self._confirm(other, one, now_ns):
+        if other is not None and one.watch.agreed_ns > other.compared_ns and not self._confirm(other, one, now_ns):
             self._activated[other.name] = None
         if one.channel.prices is not None:
             self._polls[one.channel.source].schedule(one)
@@ -179,7 +160,7 @@ class MuteChannelMonitor:
         feed = witness.channel.feed
         if not one.is_steady or feed.is_stale:
             return False
-        seen_ns = witness.watch.proved_ns - feed.lag.age_ms * 1_000_000
+        seen_ns = witness.watch.agreed_ns - feed.lag.age_ms * 1_000_000
         if one.watch.is_settled(seen_ns):
             if witness.levels is None or not one.watch.agrees(one.levels, witness.levels):
                 return False
@@ -187,64 +168,46 @@ class MuteChannelMonitor:
             # The witness must not get its own evidence back, which would clear a later suspicion.
             witness.compared_ns = max(witness.compared_ns, seen_ns)
             if one.needs_witness:
-                self._report_confirmed_silence(one, now_ns, self._clock.wall_ns() - self._clock.monotonic_ns())
-        one.compared_ns = witness.watch.proved_ns
+                self._report_silence(one, now_ns, self._clock.wall_ns() - self._clock.monotonic_ns())
+        one.compared_ns = witness.watch.agreed_ns
         return True
 
     def _next_check_ns(self, one: ChannelEvidence, now_ns: int) -> int:
         watch = one.watch
-        if one.ended_ns or watch.is_suspected_mute or watch.is_mute:
+        if watch.is_suspected_mute or watch.is_mute:
             return now_ns
-        if one.needs_witness and not one.is_unproved:
-            return watch.unproved_from_ns
+        if one.needs_witness and not one.is_doubted:
+            return min(watch.doubted_from_ns, now_ns + _CHECK_INTERVAL_MAX_NS)
         return now_ns + _CHECK_INTERVAL_MAX_NS
 
     def _check_channel(self, one: ChannelEvidence, now_ns: int, offset_ns: int) -> None:
         """Check one channel against its witnesses. ``offset_ns`` is the wall clock minus the monotonic one."""
         channel = one.channel
         if not self._has_new_message(one, now_ns):
-            if channel.prices is not None and now_ns - self._polls[channel.source].asked_ns >= _LATE_NS:
-                one.watch.on_answer_late()
             self._compare_with_other_feeds(one, now_ns)
             if one.watch.is_suspected_mute and one.watch.detect_mute(channel.passed_ns() - offset_ns, now_ns):
                 self._on_mute(one)
         if one.needs_witness:
-            self._release_held_quotes(one, now_ns)
-            self._report_confirmed_silence(one, now_ns, offset_ns)
+            self._report_silence(one, now_ns, offset_ns)
         if one.watch.is_mute and channel.feed.best is not None:
             one.watch.is_mute = False
             channel.deliver(Connected(one.ticker))
         elif one.watch.take_due_resubscription(now_ns):
             channel.resubscribe()
 
-    def _report_confirmed_silence(self, one: ChannelEvidence, now_ns: int, offset_ns: int) -> None:
-        """Report to a quote feed how much of its silence is confirmed. A book's sequence reveals a loss by itself."""
-        is_unproved = one.watch.is_unproved(now_ns)
-        witnessed_ns = one.watch.proved_ns + offset_ns
-        may_be_proved = is_unproved and not one.watch.is_suspected_mute and self._other_channel_agrees(one)
-        lead_ns = one.channel.clock_lead_ns()
-        feed = one.channel.feed
-        feed.on_witnessed(witnessed_ns, is_recent=not is_unproved, lead_ns=lead_ns, may_be_proved=may_be_proved)
-        if is_unproved != one.is_unproved:
-            one.is_unproved = is_unproved
-            one.channel.note({"is_unproved": is_unproved})
-
-    def _release_held_quotes(self, one: ChannelEvidence, now_ns: int) -> None:
-        """Release the quotes after a silence, once the book has confirmed the silence or the wait has timed out."""
-        if not one.ended_ns:
-            return
-        feed = one.channel.feed
-        is_proved = one.unchanged_ns >= one.ended_ns - _ONE_CHECK_NS
-        if is_proved or not feed.awaits_witness or now_ns - one.ended_ns >= _BOOK_WAIT_NS:
-            feed.settle(is_proved=is_proved)
-            one.ended_ns = 0
-            one.unchanged_ns = 0
-            one.best = feed.best
-
-    def _other_channel_agrees(self, one: ChannelEvidence) -> bool:
-        """Return whether the market's other channel had the same best levels at its last check."""
-        other = one.sibling
-        return other is not None and one.watch.agrees(one.best, other.best)
+    def _report_silence(self, one: ChannelEvidence, now_ns: int, offset_ns: int) -> None:
+        """Tell a quote feed whether its silence is doubted. A book's sequence reveals a loss by itself."""
+        channel = one.channel
+        doubted_from_ns = one.watch.doubted_from_ns
+        # After a pause of this process, messages may still wait in the connection.
+        is_doubted = now_ns >= doubted_from_ns and (
+            one.is_doubted or channel.passed_ns() - offset_ns >= doubted_from_ns
+        )
+        witnessed_ns = one.watch.agreed_ns + offset_ns
+        channel.feed.on_witnessed(witnessed_ns, is_doubted=is_doubted, lead_ns=channel.clock_lead_ns())
+        if is_doubted != one.is_doubted:
+            one.is_doubted = is_doubted
+            channel.note({"is_unproved": is_doubted})
 
     def _has_new_message(self, one: ChannelEvidence, now_ns: int) -> bool:
         """Return whether a message has come since the last call, or none can be expected."""
@@ -252,24 +215,18 @@ class MuteChannelMonitor:
         one.checked_ns = now_ns
         feed = one.channel.feed
         heard = feed.heard()
-        chain = feed.chain
-        is_chained = chain is not None and chain == one.chain
-        one.chain = chain
+        earlier_levels = one.levels
         one.levels = feed.best
         if heard is not None and heard == one.heard:
             return False
-        if is_chained:
-            self._on_next_update(one, since_ns)
-            self._offer_newer_levels(one, now_ns)
-        if feed.awaits_witness:
-            one.ended_ns = one.ended_ns or since_ns
+        if earlier_levels is None or heard is None:
+            one.watch.reset_silence(since_ns, now_ns)
         else:
-            one.best = one.levels
-            one.unchanged_ns = 0
+            self._offer_newer_levels(one, earlier_levels, now_ns)
+            one.watch.on_message(since_ns, now_ns)
         one.heard = heard
         one.traded_ns = self._trade_baseline_ns(one)
         one.newer_levels = None
-        one.watch.reset_silence(since_ns, now_ns)
         return True
 
     def _trade_baseline_ns(self, one: ChannelEvidence) -> int:
@@ -283,25 +240,18 @@ class MuteChannelMonitor:
         trades = self._feed_of(one.ticker)
         return 0 if trades is None else trades.output.newest_ns
 
-    def _on_next_update(self, book: ChannelEvidence, since_ns: int) -> None:
-        """Record that the market's quotes were unchanged until ``since_ns``, if they match the book.
-
-        The evidence is that the book had no update until then.
-        """
-        quotes = book.sibling
-        if quotes is not None and quotes.watch.agrees(quotes.best, book.best):
-            quotes.unchanged_ns = since_ns - book.channel.feed.lag.age_ms * 1_000_000
-
-    def _offer_newer_levels(self, book: ChannelEvidence, now_ns: int) -> None:
+    def _offer_newer_levels(self, book: ChannelEvidence, earlier_levels: BestLevels, now_ns: int) -> None:
         """Have the market's quotes checked if a book update differs from them, and is newer than their last message.
 
         The book's confirmed time is only that of its previous check, which is too early for such an update to count.
         """
         quotes = book.sibling
-        if quotes is None or book.levels is None or quotes.watch.agrees(quotes.levels, book.levels):
-            return
         feed = book.channel.feed
-        if quotes.watch.agrees(quotes.levels, book.best):
+        if quotes is None or book.channel.kind == QUOTE.name or feed.is_stale:
+            return
+        if book.levels is None or quotes.watch.agrees(quotes.levels, book.levels):
+            return
+        if quotes.watch.agrees(quotes.levels, earlier_levels):
             # The book had already caught up with the quotes, so it is enough that they were silent for one round.
             seen_ns = now_ns + _ROUND_JITTER_NS
         else:
@@ -313,12 +263,9 @@ class MuteChannelMonitor:
     def _compare_with_other_feeds(self, one: ChannelEvidence, now_ns: int) -> None:
         """Compare a silent channel with what the market's other feeds have received since the last call."""
         watch = one.watch
-        if one.best is not None and not one.ended_ns and one.unchanged_ns > watch.proved_ns:
-            watch.on_other_channel_levels(one.best, one.best, one.unchanged_ns, now_ns)
-            one.unchanged_ns = 0
         other = one.sibling
-        if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_stale:
-            one.compared_ns = other.watch.proved_ns
+        if other is not None and other.watch.agreed_ns > one.compared_ns and not other.channel.feed.is_stale:
+            one.compared_ns = other.watch.agreed_ns
             seen_ns = one.compared_ns - other.channel.feed.lag.age_ms * 1_000_000
             if watch.is_settled(seen_ns) and _is_comparable(one) and (shown := other.channel.feed.best) is not None:
                 watch.on_other_channel_levels(one.levels, shown, seen_ns, now_ns)
@@ -330,7 +277,8 @@ class MuteChannelMonitor:
     def _compare_with_trades(self, one: ChannelEvidence, now_ns: int) -> None:
         if (trades := self._feed_of(one.ticker)) is not None:
             if 0 < one.traded_ns < trades.output.newest_ns:
-                one.watch.on_trade(now_ns, has_sibling=self._other_channel_agrees(one))
+                has_sibling = one.sibling is not None and one.watch.agrees(one.levels, one.sibling.levels)
+                one.watch.on_trade(now_ns, has_sibling=has_sibling)
             one.traded_ns = trades.output.newest_ns
 
     def _on_mute(self, one: ChannelEvidence) -> None:
@@ -351,7 +299,7 @@ class MuteChannelMonitor:
         if not one.is_steady:
             self._activated[one.name] = None
         elif one.needs_witness:
-            self._report_confirmed_silence(one, now_ns, self._clock.wall_ns() - self._clock.monotonic_ns())
+            self._report_silence(one, now_ns, self._clock.wall_ns() - self._clock.monotonic_ns())
         self._schedule(one, now_ns)
 
     def _compare_with_answer(self, one: ChannelEvidence, quote: Quote | None, asked_ns: int, now_ns: int) -> None:

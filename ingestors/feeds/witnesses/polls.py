@@ -27,7 +27,7 @@ _REQUESTS_AT_ONCE = 4
 _BULK_CHANNELS_MAX = 400
 """Above this many channels, a bulk poll compares only those due before the next poll, to save CPU."""
 _BOOK_DELAY_NS = 60 * 10**9
-"""How long book polls yield to quote polls. Book polls only detect faults; quotes need theirs to be complete."""
+"""How long book polls yield to quote polls. A book's sequence shows a loss later, and that of quotes does not."""
 
 
 class PricePolls:
@@ -38,7 +38,6 @@ class PricePolls:
 
     Attributes:
         channels: by their feeds' names. The caller adds and removes them.
-        asked_ns: when the unanswered requests were made; ``INT64_MAX`` without any.
     """
 
     def __init__(
@@ -54,9 +53,7 @@ class PricePolls:
         self._counters = counters
         self._task: asyncio.Task[None] | None = None
         self._due_ns = INT64_MAX
-        self._unanswered = 0
         self.channels: dict[str, ChannelEvidence] = {}
-        self.asked_ns = INT64_MAX
 
     def schedule(self, one: ChannelEvidence) -> None:
         """Update when a channel is to be polled. Call this after each event that may make that sooner."""
@@ -79,13 +76,8 @@ class PricePolls:
             now_ns = self._clock.monotonic_ns()
             if not (requests := self._requests(now_ns)):
                 break
-            self.asked_ns = now_ns
-            self._unanswered = len(requests)
-            try:
-                with needed_as(Need.WITNESS):
-                    await asyncio.gather(*(self._fetch(group, now_ns) for group in requests))
-            finally:
-                self.asked_ns = INT64_MAX
+            with needed_as(Need.WITNESS):
+                await asyncio.gather(*(self._fetch(group, now_ns) for group in requests))
             await self._clock.sleep_ns(self._prices.pause_ns)
         self._due_ns = min((one.poll_ns for one in self.channels.values()), default=INT64_MAX)
 
@@ -135,10 +127,6 @@ class PricePolls:
         except (RelayError, ValueError, LookupError, TypeError) as error:
             self._counters.add("live.best_prices.polls_failed")
             _LOG.warning("poll_failed", ticker=asked[0].ticker, reason=str(error)[:200])
-        self._unanswered -= 1
-        if not self._unanswered:
-            # Comparing thousands of channels takes a busy process seconds, which must not count as a late answer.
-            self.asked_ns = INT64_MAX
         for start in range(0, len(asked), _AT_ONCE):
             now_ns = self._clock.monotonic_ns()
             for one in asked[start : start + _AT_ONCE]:

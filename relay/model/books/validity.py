@@ -6,6 +6,7 @@ __all__ = [
     "CROSSED",
     "CROSSED_NS",
     "DELISTED",
+    "GAP",
     "MISDATED",
     "MUTE",
     "SET_ASIDE",
@@ -22,6 +23,7 @@ CROSSED = "the book stayed crossed for 5 s"
 MISDATED = "the exchange's timestamps contradict each other"
 DELISTED = "the exchange has delisted the market"
 MUTE = "updates are missing between the last one and now: the channel is mute, while the best prices have changed"
+GAP = "updates are missing between sequence"
 SET_ASIDE = "updates are missing: their file was set aside"
 _LOSS_REASONS = (
     "updates are missing",

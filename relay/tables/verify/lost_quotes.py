@@ -1,20 +1,24 @@
 """Finds lost quotes by the updates of the same market's book, without rebuilding it (decision 0094). No I/O.
 
 An update contradicts a quote if it gives the best price another amount, or has a better price. The quotes have then
-left out a change, unless a later quote precedes the update.
+left out a change, unless a later quote precedes the update. Quotes that were silent while the book lost updates on a
+working connection count as lost too.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections import deque
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.model.books.validity import GAP
 from relay.model.exchanges import facts_of
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.periods import SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.tables.rows.tickers import rows_by_ticker
@@ -23,19 +27,22 @@ from relay.tables.verify.votes import floats
 
 __all__ = ["BOOK_COLUMNS", "QUOTE_COLUMNS", "ComparedQuotes", "LostQuoteFinder"]
 
-_KEY_COLUMNS = ("ticker", "number", "time_ns", "sequence")
-QUOTE_COLUMNS = (*_KEY_COLUMNS, "received_ns", *QUOTE_NUMBERS)
+_KEY_COLUMNS = ("ticker", "number", "time_ns", "sequence", "received_ns")
+QUOTE_COLUMNS = (*_KEY_COLUMNS, *QUOTE_NUMBERS)
 BOOK_COLUMNS = (
     *_KEY_COLUMNS,
-    *("kind", "price_decimals", "amount_decimals", "bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
+    *("kind", "reason", "price_decimals", "amount_decimals", "bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
 )
 _TOLERANCE = 1e-12
 _USUAL_LOSSES_MAX = 3
 _USUAL_SHARE_MAX = 0.05
 """If more of a market's quotes than both of these are contradicted, its channels follow a rule that we do not know."""
 
-_QUOTE = np.dtype([*((name, np.int64) for name in QUOTE_COLUMNS[1:5]), *((name, np.float64) for name in QUOTE_NUMBERS)])
+_QUOTE = np.dtype([*((name, np.int64) for name in _KEY_COLUMNS[1:]), *((name, np.float64) for name in QUOTE_NUMBERS)])
 _UPDATE = np.dtype([(name, np.int64) for name in _KEY_COLUMNS[1:]])
+_GAP_MIN_NS = SECOND_NS
+"""Sound quotes are often silent through a shorter gap of the book."""
+_GAPS_MAX = 100
 _WAITING_MAX = 20_000
 """The most quotes of a market that wait for its book's updates."""
 
@@ -51,6 +58,15 @@ class _Levels(NamedTuple):
         """Return those of some rows."""
         own = slice(*self.update.searchsorted([rows.start, rows.stop]))
         return _Levels(self.update[own] - rows.start, self.prices[own], self.amounts[own])
+
+
+class _BookRows(NamedTuple):
+    """One market's rows of a book. ``is_loss`` marks those that end a run because updates were lost."""
+
+    rows: Any
+    bids: _Levels
+    asks: _Levels
+    is_loss: Any
 
 
 class ComparedQuotes(NamedTuple):
@@ -69,14 +85,16 @@ class _Market:
         updates: some that contradict the last quote. Only the next quote shows if they count.
         book_ends: the first row and the last update of the book's newest run.
         book_number: the number of that run's last row.
+        gaps: by the time of receipt, from a last update to the notice of a loss. No quote has followed them yet.
     """
 
     quotes: Any
     updates: Any
     book_ends: Any
     book_number: int = -1
+    gaps: deque[Range] = field(default_factory=lambda: deque(maxlen=_GAPS_MAX))
 
-    def add_book_rows(self, rows: Any, is_update: Any) -> Any:
+    def add_book_rows(self, rows: Any, is_update: Any, is_loss: Any) -> Any:
         """Return the first row and the last update of each run, with the one that was open."""
         runs = list(self.book_ends)
         is_first = np.diff(rows["number"], prepend=self.book_number) != 1
@@ -85,10 +103,26 @@ class _Market:
                 runs.append(rows[[own[0], own[0]]])
             for last in own[is_update[own]][-1:]:
                 runs[-1][1] = rows[last]
+            if is_loss[own[-1]]:
+                self.gaps.append(Range(int(runs[-1][1]["received_ns"]), int(rows["received_ns"][own[-1]])))
             self.book_number = int(rows["number"][own[-1]])
         ends = np.array(runs, _UPDATE).reshape(-1, 2)
         self.book_ends = ends[-1:].copy()
         return ends
+
+    def take_silent_gaps(self, quotes: Any) -> list[Range]:
+        """Return the silences between consecutive quotes that cover most of a gap of the book, from its start on."""
+        received = quotes["received_ns"]
+        found = []
+        while self.gaps and self.gaps[0].end_ns <= received.max(initial=0):
+            gap = self.gaps.popleft()
+            length_ns = gap.end_ns - gap.start_ns
+            shared_ns = np.minimum(received[1:], gap.end_ns) - np.maximum(received[:-1], gap.start_ns)
+            is_silent = (np.diff(quotes["number"]) == 1) & (2 * shared_ns > length_ns) & (length_ns >= _GAP_MIN_NS)
+            for at in np.flatnonzero(is_silent).tolist():
+                confirmed_ns = max(1, gap.start_ns - int(received[at]) - _GAP_MIN_NS)
+                found.append(Range(int(quotes["time_ns"][at]) + confirmed_ns, int(quotes["time_ns"][at + 1])))
+        return found
 
 
 class LostQuoteFinder:
@@ -107,7 +141,8 @@ class LostQuoteFinder:
         Args:
             quotes, books: the rows of one time, sorted by ticker and time.
         """
-        books = books.filter(pc.not_equal(books["kind"], "INVALID"))
+        losses = [one for one in pc.unique(books["reason"]).drop_null().to_pylist() if one.startswith(GAP)]
+        is_loss = pc.is_in(books["reason"], pa.array(losses, pa.string())).to_numpy()
         is_delta = pc.equal(books["kind"], "DELTA").to_numpy()
         all_quotes = _records(quotes, _QUOTE)
         all_rows = _records(books, _UPDATE)
@@ -119,22 +154,25 @@ class LostQuoteFinder:
         for ticker in quote_rows.keys() | book_rows.keys():
             rows = book_rows.get(ticker, slice(0, 0))
             own = all_quotes[quote_rows.get(ticker, slice(0, 0))]
-            compared = self._add_market(ticker, own, all_rows[rows], bids.of_rows(rows), asks.of_rows(rows))
+            book = _BookRows(all_rows[rows], bids.of_rows(rows), asks.of_rows(rows), is_loss[rows])
+            compared = self._add_market(ticker, own, book)
             if compared.agreeing or compared.lost:
                 found[ticker] = compared
         return found
 
-    def _add_market(self, ticker: str, quotes: Any, rows: Any, bids: _Levels, asks: _Levels) -> ComparedQuotes:
+    def _add_market(self, ticker: str, quotes: Any, book: _BookRows) -> ComparedQuotes:
+        rows, bids, asks, is_loss = book
         market = self._markets.setdefault(ticker, _Market(quotes[:0], rows[:0], rows[:0].reshape(0, 2)))
         is_update = np.bincount(np.append(bids.update, asks.update), minlength=len(rows)) > 0
-        runs = market.add_book_rows(rows, is_update)
+        runs = market.add_book_rows(rows, is_update, is_loss)
         quotes = np.concatenate([market.quotes, quotes])
+        silent = market.take_silent_gaps(quotes)
         key = "sequence" if facts_of(ticker).has_shared_sequences else "time_ns"
         is_dated = (quotes["time_ns"] != quotes["received_ns"]).any()
         if not len(quotes) or (key == "time_ns" and not is_dated) or not quotes[key].all():
-            market.quotes = quotes[:0]
+            market.quotes = quotes[-1:].copy()
             market.updates = rows[:0]
-            return ComparedQuotes([], [])
+            return ComparedQuotes([], silent)
         quotes = quotes[np.argsort(quotes[key], kind="stable")]
         places = quotes[key].searchsorted(rows[key], "right") - 1
         is_wrong = _contradicts(bids, quotes, places, "bid") | _contradicts(asks, quotes, places, "ask")
@@ -149,7 +187,8 @@ class LostQuoteFinder:
         places = places[~is_open]
         if key == "time_ns":
             places = _lasting(places, wrong["time_ns"][~is_open], quotes["time_ns"])
-        return _judge(quotes[: reached + 1], places, runs, key)
+        agreeing, lost = _judge(quotes[: reached + 1], places, runs, key)
+        return ComparedQuotes(agreeing, [*lost, *silent])
 
 
 def _judge(quotes: Any, contradicted: Any, runs: Any, key: str) -> ComparedQuotes:

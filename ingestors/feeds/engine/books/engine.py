@@ -20,7 +20,7 @@ from ingestors.feeds.engine.freshness import MUTE_SILENCE_NS, ConnectionFreshnes
 from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal, RunState
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrow_bounds_to_depth
-from relay.model.books.validity import CROSSED, MUTE
+from relay.model.books.validity import CROSSED, GAP, MUTE
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
@@ -50,7 +50,6 @@ class BookEngine:
     Attributes:
         refresh_prices: the lowest best bid and the highest best ask that need no new snapshot.
         limit: the most levels that the last snapshot could have on a side.
-        breaks: a counter that rises while the connection is stale, and with each message that may follow a loss.
     """
 
     def __init__(
@@ -70,7 +69,6 @@ class BookEngine:
         self._is_recorded = is_recorded
         self._is_unchecked = is_unchecked
         self.limit = 0
-        self.breaks = 0
         self._count = count
         self._on_gap = on_gap
         self._buffer = DeltaBuffer()
@@ -148,7 +146,6 @@ class BookEngine:
         self._steps.take(monotonic_ns, now_ns)
         if self._freshness is not None:
             self.journal.set_stale(self._freshness.check(monotonic_ns))
-            self.breaks += bool(self.journal.stale_reason)
             self.journal.set_clock_lead(self._freshness.lead_ns(monotonic_ns, now_ns))
 
     def record_unchanged_time(self, now_ns: int) -> None:
@@ -182,7 +179,6 @@ class BookEngine:
             return
         if self._freshness is not None and self._freshness.stale_reason:
             self.journal.set_stale(self._freshness.stale_reason)
-            self.breaks += 1
         if self._buffer_if_behind(change):
             return
         if change.is_snapshot:
@@ -297,8 +293,6 @@ class BookEngine:
             self.fail(fault, change.received_ns)
             return
         self._connection = change.connection
-        if self._is_unchecked or (change.previous is None and change.verify is None):
-            self.breaks += 1
         if self._first_sequence is None:
             self._first_sequence = change.sequence
         bounds = journal.bounds
@@ -346,7 +340,7 @@ class BookEngine:
         elif change.connection == self._connection or change.received_ns - journal.received_ns > REPLACED_NS:
             if change.connection == self._connection and journal.is_dated and journal.time_ns < change.time_ns:
                 self._on_gap(Range(journal.time_ns, change.time_ns))
-            self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
+            self.fail(f"{GAP} {current} and {sequence}", change.received_ns)
         else:
             self._replacement.buffer_future_delta(change)
         return False
@@ -416,7 +410,6 @@ class BookEngine:
         was_valid = journal.levels is not None
         self._connection = snapshot.connection or self._connection
         self._first_sequence = None
-        self.breaks += 1
         self._count("snapshots")
         self.limit = snapshot.limit
         was_crossed = journal.crossed_ns > 0
@@ -473,7 +466,7 @@ def _apply_deltas(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[Bo
     decimals = levels.decimals[0]
     for change in deltas:
         if change.previous not in (None, sequence):
-            return f"updates are missing between sequence {sequence} and {change.sequence}"
+            return f"{GAP} {sequence} and {change.sequence}"
         if fault := _apply_change(levels, change):
             return fault
         sequence = change.sequence

@@ -74,8 +74,7 @@ class MessageEngine:
         self._phase = FeedPhase.CONNECTING
         self._message_counter = 0
         self._witnessed_ns = INT64_MAX
-        self._is_unproved = False
-        self._may_be_proved = False
+        self._is_doubted = False
         self._may_be_mute = False
         self._is_at_first_state = False
         self.present: Any = None
@@ -128,7 +127,7 @@ class MessageEngine:
         if timestamps is None or (after := self.order.after) is None or self.heard is None:
             return None
         is_joining = self.joiner.is_at_join_point or self.joiner.is_waiting or self._may_be_mute
-        if is_joining or self._is_unproved or numbering.is_undecided or timestamps.is_suspect:
+        if is_joining or self._is_doubted or numbering.is_undecided or timestamps.is_suspect:
             return None
         number = (numbering.last_number or 0) if numbering.is_unbroken else 0
         return LaneAcceptConditions(number, *after, numbering.newest_ns, timestamps.leads)
@@ -171,9 +170,6 @@ class MessageEngine:
         """
         self.staleness.notice()
         self._message_counter += 1
-        silent_state = self.present if self._is_unproved else None
-        if self._is_unproved:
-            self._end_unproved_silence()
         ready: list[Any] = []
         frame: list[Any] = []
         for message in messages:
@@ -188,10 +184,6 @@ class MessageEngine:
                 frame += ordered
             else:
                 ready += self._join_and_number(ordered, wall_ns, are_timely=are_timely)
-        if silent_state is not None and self.present is silent_state:
-            # The exchange has repeated the state from before the silence, as it does on a new connection. Accept that
-            # as proof that nothing was missed, because no book update would follow to prove it.
-            self.numbering.settle(is_proved=True)
         return self._join_and_number_events(frame, wall_ns) if frame else ready, ""
 
     def is_passed(self, message: Any) -> bool:
@@ -295,34 +287,18 @@ class MessageEngine:
             wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _WITNESS_AGE_MAX_NS)
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.numbering.newest_ns)
 
-    def on_witnessed(
-        self, wall_ns: int, *, is_recent: bool, lead_ns: int = INT64_MAX, may_be_proved: bool = False
-    ) -> None:
-        """Record that the channel worked until ``wall_ns``. Unless that is recent, the next message begins a new run.
+    def on_witnessed(self, wall_ns: int, *, is_doubted: bool, lead_ns: int = INT64_MAX) -> None:
+        """Record that the channel worked until ``wall_ns``.
 
         Args:
+            is_doubted: it may have been mute since, so the next new message begins a new run.
             lead_ns: the wall clock is ahead of the exchange's by at most this.
-            may_be_proved: a witness may still confirm the silence afterwards, so :meth:`Numbering.settle` decides.
         """
         if self._is_at_first_state:
             # A first state's timestamp may be very old, so it cannot measure the clock offset.
             self._quiet.limit_offset(lead_ns)
         self._witnessed_ns = wall_ns
-        self._is_unproved = not is_recent
-        self._may_be_proved = may_be_proved
-
-    def _end_unproved_silence(self) -> None:
-        """Handle a silence that no witness has confirmed: wait for a witness, or else end the run.
-
-        This does not count as an interruption, because a standby could not confirm the silence either.
-        """
-        numbering = self.numbering
-        self._is_unproved = False
-        numbering.settle(is_proved=False)
-        if self._may_be_proved and numbering.is_unbroken:
-            numbering.await_witness()
-        else:
-            numbering.is_unbroken = False
+        self._is_doubted = is_doubted
 
     def _replace_suppressed_state(self, state: Any) -> None:
         """Replace the state that is withheld while the feed is stale, and store the previous one as late.
@@ -341,6 +317,10 @@ class MessageEngine:
         if ordered and self._may_have_missed_states(ordered[0]):
             self.numbering.break_run()
         self._may_be_mute = False
+        if ordered and self._is_doubted:
+            # This does not count as an interruption, because a standby's silence would be doubted too.
+            self.numbering.is_unbroken = False
+            self._is_doubted = False
         if ordered:
             self._is_at_first_state = self.present is None
             self.present = ordered[-1]

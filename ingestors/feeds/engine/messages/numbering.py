@@ -1,8 +1,8 @@
 """The third stage of a feed of messages: numbers them, and decides which are stored.
 
 A run of numbers starts at the wall clock in microseconds and counts up by one. Every interruption starts a new run. So
-consecutive numbers prove that nothing was missed, as trade ids do, and the evidence rule applies unchanged. A message
-that is not stored leaves a hole in the numbers, so the time around it is missing.
+consecutive numbers show that all which one subscription delivered is stored, and that time has the grade "received". A
+message that is not stored leaves a hole in the numbers, so the time around it is missing.
 """
 
 from __future__ import annotations
@@ -32,7 +32,6 @@ class Numbering:
         self._quiet = quiet
         self._rows: list[Any] = []
         self._suspects: list[Any] = []
-        self._unwitnessed: list[Any] | None = None
         self._late: list[Any] = []
         self._late_number = 0
         self._is_late_unbroken = False
@@ -45,13 +44,8 @@ class Numbering:
 
     @property
     def is_undecided(self) -> bool:
-        """Whether the last message waits for the next to confirm its timestamp, or for a witness."""
-        return bool(self._suspects) or self.awaits_witness
-
-    @property
-    def awaits_witness(self) -> bool:
-        """Whether rows wait for :meth:`settle`."""
-        return self._unwitnessed is not None
+        """Whether the last message waits for the next to confirm its timestamp."""
+        return bool(self._suspects)
 
     @property
     def is_whole(self) -> bool:
@@ -70,8 +64,6 @@ class Numbering:
         self.last = message
         self.last_number = number
         self.is_unbroken = True
-        if self._unwitnessed is not None:
-            self._unwitnessed.append(message)
         if not self._order.carries_states:
             self._queue_for_storage(message)
         elif self._order.is_suspect and is_dated(message):
@@ -106,21 +98,6 @@ class Numbering:
             self.gap_count += 1
         self._suspects.clear()
 
-    def await_witness(self) -> None:
-        """Continue the run after a silence that no witness has confirmed, but store nothing before :meth:`settle`."""
-        self._unwitnessed = []
-
-    def settle(self, *, is_proved: bool) -> None:
-        """Release the rows that wait for a witness; as a new run, unless the silence before them is confirmed."""
-        messages = self._unwitnessed
-        self._unwitnessed = None
-        if not messages or is_proved:
-            return
-        for number, message in enumerate(messages, self._first_number(messages[0].received_at)):
-            message.number = number
-        self.last_number = messages[-1].number
-        self.gap_count += 1
-
     def follow(self, last: Any, newest_ns: int) -> None:
         """Continue after messages that a lane or another attempt has numbered."""
         self.last = last
@@ -129,7 +106,6 @@ class Numbering:
 
     def break_run(self) -> None:
         """End the run, so that the time up to the next message counts as unknown even if no message is missed."""
-        self.settle(is_proved=False)
         self.is_unbroken = False
         self.breaks += 1
 
@@ -141,8 +117,6 @@ class Numbering:
 
     def take_rows(self) -> list[Any]:
         """Return the messages to store since the last call."""
-        if self.awaits_witness:
-            return []
         rows = self._rows
         self._rows = []
         return rows

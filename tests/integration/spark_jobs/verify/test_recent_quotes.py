@@ -6,6 +6,7 @@ import threading
 import numpy as np
 import pytest
 
+from relay.model.books.validity import GAP
 from relay.model.kinds.registry import BOOK, QUOTE
 from relay.model.ranges import ALL_TIME, Range, intersect, length_ns, subtract
 from relay.observability import Counters
@@ -28,7 +29,7 @@ def at(step):
     return MIDNIGHT + step * STEP_NS
 
 
-def recorded(tmp_path, sent, *, without_book=()):
+def recorded(tmp_path, sent, *, without_book=(), reason="the connection has ended"):
     """Return tables in which each market's best bid has changed at every step, and `sent` chooses the quotes."""
     lake = ArchiveLake(tmp_path)
     for ticker, is_sent in sent.items():
@@ -38,9 +39,16 @@ def recorded(tmp_path, sent, *, without_book=()):
             times = {"timestamp": at(step), "received_at": at(step) + 9}
             quote = Quote(ticker=ticker, number=number, sequence=1 + step, **times, **levels)
             lake.log.append(QUOTE.log_topic, key=ticker.encode(), value=encode_record(quote))
-        for step in (one for one in range(STEPS) if one not in without_book):
+        for step in range(STEPS):
+            if step in without_book and step - 1 not in without_book:
+                end = BookUpdate(ticker=ticker, kind=BookUpdate.INVALID, number=MIDNIGHT // 1_000 + step, reason=reason)
+                end.MergeFrom(BookUpdate(timestamp=at(step - 1), received_at=at(without_book.stop)))
+                lake.log.append(BOOK.log_topic, key=ticker.encode(), value=encode_record(end))
+            if step in without_book:
+                continue
             update = BookUpdate(ticker=ticker, number=MIDNIGHT // 1_000 + step, timestamp=at(step), sequence=1 + step)
             update.kind = BookUpdate.DELTA if step and step - 1 not in without_book else BookUpdate.SNAPSHOT
+            update.received_at = at(step) + 9
             update.bid_prices.append(99)
             update.bid_amounts.append(1 + step)
             lake.log.append(BOOK.log_topic, key=ticker.encode(), value=encode_record(update))
@@ -87,6 +95,21 @@ def test_quotes_are_only_received_while_their_book_is_broken(tmp_path, ticker):
     lake = recorded(tmp_path, {ticker: lambda step: step != 305}, without_book=range(300, 450))
     assert lake.missing(ticker, "quote", RECORDED) == []
     assert checked(lake, ticker) == subtract(RECORDED, [Range(at(299), at(450))])
+
+
+def test_quotes_that_were_silent_while_the_book_lost_updates_are_missing(tmp_path):
+    mute = range(380, 440)
+    sent = {
+        "ALL/USDT.BINANCE": lambda step: step not in mute,
+        "ALL/USDT.BITGET": lambda step: step not in mute,
+        "BOOK/USDT.BINANCE": lambda _: True,
+    }
+    lake = recorded(tmp_path, sent, without_book=mute, reason=f"{GAP} 380 and 441")
+    assert {ticker: lake.missing(ticker, "quote", RECORDED) for ticker in sent} == {
+        "ALL/USDT.BINANCE": [Range(at(379) + 1, at(440))],
+        "ALL/USDT.BITGET": [Range(at(379) + 1, at(440))],
+        "BOOK/USDT.BINANCE": [],
+    }
 
 
 def checked(lake, ticker):

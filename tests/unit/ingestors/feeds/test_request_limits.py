@@ -114,8 +114,6 @@ async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_bes
         best=best,
         is_stale=False,
         is_waiting=False,
-        chain=None,
-        awaits_witness=False,
         on_witnessed=lambda *_, **__: None,
     )
     witnesses = MuteChannelMonitor(lambda _: None, CLOCK, Counters())

@@ -3,11 +3,9 @@
 from types import SimpleNamespace
 
 from ingestors.exchanges.definition import BestPrices
-from ingestors.feeds.engine.witness import QUOTE_RULES, BestLevels, MuteChannelDetector
-from ingestors.feeds.witnesses.channel import ChannelEvidence, WatchedChannel
+from ingestors.feeds.engine.witness import BestLevels
+from ingestors.feeds.witnesses.channel import WatchedChannel
 from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
-from ingestors.feeds.witnesses.polls import PricePolls
-from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.v1.book_pb2 import Quote
 from tests.support.feeds.live import listing
@@ -17,17 +15,15 @@ from tests.support.virtual_time import CLOCK, elapse, virtually
 class SilentFeed:
     best = BestLevels.of((1, 1, 2, 1), (0, 0))
     lag = SimpleNamespace(age_ms=0)
-    chain = None
     is_stale = False
     is_waiting = False
-    awaits_witness = False
     is_doubted = False
 
     def heard(self):
         return 1
 
-    def on_witnessed(self, _wall_ns, *, is_recent, **_):
-        self.is_doubted |= not is_recent
+    def on_witnessed(self, _wall_ns, *, is_doubted, **_):
+        self.is_doubted |= is_doubted
 
     def on_mute(self):
         self.is_doubted = True
@@ -110,23 +106,3 @@ async def test_equal_prices_without_amounts_do_not_confirm_the_silence_of_a_mark
         await elapse(1)
     witnesses.close()
     assert [ticker for ticker, feed in feeds.items() if feed.is_doubted] == ["TRADING/USD.X"]
-
-
-@virtually(0.05)
-async def test_a_poll_counts_as_answered_while_its_channels_are_compared():
-    async def fetch(_listings):
-        asked.append(polls.asked_ns)
-        return []
-
-    asked = []
-    prices = BestPrices(fetch)
-    polls = PricePolls(prices, lambda *_: asked.append(polls.asked_ns), CLOCK, Counters())
-    channel = WatchedChannel(listing("A/USD.X"), "quote", SilentFeed(), "X", prices, False, *[ignore] * 5)
-    watch = MuteChannelDetector(QUOTE_RULES, 0)
-    polls.channels["a"] = ChannelEvidence("a", channel, watch, "A/USD.X", True, 0, heard=1)
-    polls.schedule(polls.channels["a"])
-    began_ns = CLOCK.monotonic_ns()
-    polls.start_if_due(began_ns)
-    await elapse(1)
-    polls.close()
-    assert asked == [began_ns, INT64_MAX]

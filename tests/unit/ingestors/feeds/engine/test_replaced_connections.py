@@ -268,7 +268,7 @@ def test_a_new_quote_after_a_silence_on_a_connection_with_mute_channels_ends_the
     old = ConnectionFreshness(0, 1)
     engine = following_quotes(Rising, old)
     published(engine, 1)
-    engine.on_witnessed(100 * SECOND_NS, is_recent=True)
+    engine.on_witnessed(100 * SECOND_NS, is_doubted=False)
     old.has_mute_channel = was_mute
     engine.on_connection_assigned(ConnectionFreshness(0, 2))
     assert (engine.expected is None) == was_mute

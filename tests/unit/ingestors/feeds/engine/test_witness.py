@@ -3,6 +3,7 @@
 import pytest
 
 from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, BestLevels, MuteChannelDetector, WitnessResult
+from relay.model.scaled import INT64_MAX
 
 S = 10**9
 OWN = BestLevels.of((100, 5, 101, 5), (0, 0))
@@ -24,11 +25,30 @@ def test_levels_are_compared_by_value_and_an_empty_side_has_no_price():
     assert BestLevels.of((100, 5, 999, 0), (0, 0)) == BestLevels.of((100, 5, 0, 0), (0, 0))
 
 
-def test_only_a_witness_that_agrees_proves_quiet_time():
+def busy():
     channel = watch()
-    channel.on_other_channel_levels(OWN, OWN, 20 * S, 21 * S)
-    assert channel.proved_ns == 20 * S
-    assert (channel.is_unproved(49 * S), channel.is_unproved(50 * S)) == (False, True)
+    for now_s in range(1, 11):
+        channel.on_message((now_s - 1) * S, now_s * S)
+    return channel
+
+
+def test_a_busy_channels_silence_is_doubted_unless_a_witness_agrees():
+    channel = busy()
+    assert channel.doubted_from_ns == 40 * S
+    channel.on_unanswered(13 * S)
+    assert channel.doubted_from_ns == 20 * S
+    channel.on_other_channel_levels(OWN, OWN, 15 * S, 16 * S)
+    assert (channel.agreed_ns, channel.doubted_from_ns) == (15 * S, INT64_MAX)
+
+
+def test_a_quiet_channels_silence_is_doubted_only_after_a_trade_or_far_beyond_its_usual_length():
+    channel = watch()
+    channel.on_unanswered(3 * S)
+    assert channel.doubted_from_ns == INT64_MAX
+    channel.on_message(99 * S, 100 * S)
+    assert channel.doubted_from_ns == 900 * S
+    channel.on_trade(105 * S)
+    assert channel.doubted_from_ns == 130 * S
 
 
 def test_a_witness_that_may_be_older_than_the_last_message_says_nothing():
@@ -46,7 +66,7 @@ def test_a_message_ends_the_suspicion_but_a_market_that_returns_to_its_old_level
     channel = watch()
     channel.on_other_channel_levels(OWN, MORE, 5 * S, 5 * S)
     channel.on_other_channel_levels(OWN, OWN, 6 * S, 6 * S)
-    assert (channel.is_suspected_mute, channel.proved_ns) == (True, 0)
+    assert (channel.is_suspected_mute, channel.agreed_ns) == (True, 0)
     channel.reset_silence(6 * S, 7 * S)
     assert not channel.is_suspected_mute
 
@@ -63,7 +83,7 @@ def test_a_difference_that_a_new_subscription_does_not_end_leaves_the_time_unpro
     channel = watch()
     assert falls_mute_at(channel, MORE, 5)
     assert not falls_mute_at(channel, MORE, 20)
-    assert channel.proved_ns == 0
+    assert channel.agreed_ns == 0
 
 
 def test_a_channel_that_stays_mute_is_subscribed_ever_less_often():
@@ -90,7 +110,7 @@ def test_after_a_mute_channel_a_run_begins_by_rest_only_if_the_market_is_quiet()
 def test_rest_must_differ_twice_and_the_time_is_unproved_meanwhile():
     channel = watch()
     channel.on_answer(OWN, MORE, 4 * S, 4 * S)
-    assert (channel.detect_mute(7 * S, 7 * S), channel.is_unproved(7 * S)) == (False, True)
+    assert (channel.detect_mute(7 * S, 7 * S), channel.doubted_from_ns <= 7 * S) == (False, True)
     channel.on_answer(OWN, HIGHER, 8 * S, 8 * S)
     assert channel.detect_mute(8 * S, 8 * S)
 
@@ -99,7 +119,7 @@ def test_rest_that_was_seen_to_lag_raises_no_second_suspicion():
     channel = watch()
     channel.on_answer(OWN, MORE, 4 * S, 4 * S)
     channel.on_answer(OWN, OWN, 8 * S, 8 * S)
-    assert not channel.is_unproved(8 * S)
+    assert channel.doubted_from_ns > 8 * S
     channel.reset_silence(19 * S, 20 * S)
     channel.on_answer(OWN, MORE, 25 * S, 25 * S)
     assert not channel.is_suspected_mute
@@ -117,7 +137,7 @@ def test_frozen_rest_proves_nothing_while_the_market_trades():
     for now_s in range(2, 7):
         channel.on_trade(now_s * S)
         channel.on_answer(OWN, OWN, now_s * S, now_s * S)
-    assert channel.proved_ns < 2 * S
+    assert channel.agreed_ns < 2 * S
     for now_s in (50, 51):
         channel.on_trade(now_s * S)
     assert channel.on_answer(None, OWN, 51 * S, 51 * S) is WitnessResult.NOTHING
@@ -128,7 +148,7 @@ def test_a_hidden_order_that_trades_now_and_then_raises_no_suspicion():
     for now_s in range(20, 400, 20):
         channel.on_trade(now_s * S)
         channel.on_answer(OWN, OWN, now_s * S, now_s * S)
-    assert (channel.is_suspected_mute, channel.proved_ns) == (False, 379 * S)
+    assert (channel.is_suspected_mute, channel.agreed_ns) == (False, 379 * S)
 
 
 def test_a_few_trades_some_seconds_apart_do_not_outweigh_a_witness_that_agrees():
@@ -136,7 +156,7 @@ def test_a_few_trades_some_seconds_apart_do_not_outweigh_a_witness_that_agrees()
     for now_s in (10, 19, 28, 31, 32, 40):
         channel.on_trade(now_s * S)
     channel.on_answer(OWN, OWN, 41 * S, 41 * S)
-    assert (channel.is_suspected_mute, channel.proved_ns) == (False, 40 * S)
+    assert (channel.is_suspected_mute, channel.agreed_ns) == (False, 40 * S)
 
 
 def test_rest_that_still_shows_what_the_channel_has_replaced_raises_no_alarm_and_begins_no_run():
@@ -146,7 +166,7 @@ def test_rest_that_still_shows_what_the_channel_has_replaced_raises_no_alarm_and
     for now_s in range(63, 120, 3):
         channel.on_answer(MORE, OWN, now_s * S, now_s * S)
         assert not channel.detect_mute((now_s + 1) * S, (now_s + 1) * S)
-    assert channel.is_unproved(120 * S)
+    assert channel.doubted_from_ns <= 120 * S
     channel.reset_silence(0, 121 * S)
     assert channel.on_answer(None, OWN, 125 * S, 125 * S) is WitnessResult.NOTHING
     assert channel.on_answer(None, MORE, 135 * S, 135 * S) is WitnessResult.PRESENT_STATE
@@ -188,13 +208,6 @@ def test_frequent_trades_are_enough_where_nobody_answers():
     assert channel.detect_mute(11 * S, 11 * S)
 
 
-def test_a_silence_of_ten_seconds_is_unproved_while_a_request_hangs():
-    channel = watch()
-    assert not channel.is_unproved(10 * S)
-    channel.on_answer_late()
-    assert channel.is_unproved(10 * S)
-
-
 def test_a_channel_that_each_subscription_cures_for_a_while_never_waits_for_the_next():
     channel = watch()
     for now_s in range(40, 2_000, 40):
@@ -207,5 +220,6 @@ def test_rest_that_keeps_disagreeing_is_as_good_as_no_answer():
     channel = watch()
     assert falls_mute_at(channel, MORE, 5)
     channel.reset_silence(19 * S, 20 * S)
+    channel.on_trade(22 * S)
     channel.on_answer(OWN, MORE, 23 * S, 23 * S)
-    assert (channel.is_suspected_mute, channel.is_unproved(30 * S)) == (False, True)
+    assert (channel.is_suspected_mute, channel.doubted_from_ns) == (False, 30 * S)
