@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from relay.errors import RelayError
-from relay.model.kinds.registry import FUNDING
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, FUNDING, LIQUIDATION, QUOTE, TICK
 from relay.model.lives import OUTSIDE_LIFE, Absence, unlisted_periods
-from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns, bar_count
+from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns, bar_count
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
@@ -27,6 +29,7 @@ from relay_client.stored.outcome import RequestStatus
 from relay_client.stored.result import History
 from relay_client.stored.rollup import starts_in_ranges_mask
 from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.unpublished import unpublished_tail, without_tail
 from relay_client.ticker_lists import accept_multiple_tickers, map_results
 
 if TYPE_CHECKING:
@@ -44,7 +47,9 @@ __all__ = [
     "completeness_within_lifetime",
     "cover_holes_after_market_end",
     "limit_report_to_lifetime",
+    "log_market_end",
     "possibly_ended_tickers",
+    "read_empty_ranges",
     "read_omitted_funding_ranges",
     "records_in_life",
     "settlements_outside",
@@ -52,6 +57,11 @@ __all__ = [
 ]
 
 R = TypeVar("R", bound=StoredRecords[Any])
+_LOG = logging.getLogger(__name__)
+_ENDING_KINDS = (TICK.name, QUOTE.name, BOOK.name, LIQUIDATION.name)
+"""The kinds that end with trading. An index or a mark price may go on, so their time after an end stays missing."""
+_LAST_TRADES_NS = MINUTE_NS
+"""How long after a stated end an exchange may print trades, such as those that close the open positions."""
 _CACHE_S = 60
 _SINGLE_READS_MAX = 8
 """The most tickers whose listings are read one by one. For more, one read of all listings preselects them."""
@@ -149,6 +159,9 @@ def batches_within_lifetime(
         report = _clear_missing_after_end((yield from _read_funding(context, ticker, found.span)), ended).completeness
         found = replace(found, missing=report.missing_ranges, completeness=report)
         keep = partial(settlements_outside, ended=ended)
+    elif found.completeness is not None:
+        report = yield from limit_report_to_lifetime(context, found.completeness, checked_stored_kind(topic.kind))
+        return replace(found, missing=report.missing_ranges, completeness=report)
     else:
         return found
     return found if after_end or not ended else found.mapped(keep, found.schema)
@@ -162,27 +175,53 @@ def read_omitted_funding_ranges(context: ClientContext, ticker: str, span: Range
 
 
 def completeness_within_lifetime(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
-    """Read completeness reports in which funding after a market's end is not reported as missing."""
-    found = yield from reading
-    if checked_stored_kind(kind) is not FUNDING:
-        return found
-    return (yield from map_results(found, lambda report: limit_report_to_lifetime(context, report)))
+    """Read completeness reports, each as :func:`limit_report_to_lifetime` leaves it."""
+    found: Any = yield from reading
+    wanted = checked_stored_kind(kind)
+    reports = found.values() if isinstance(found, Mapping) else [found]
+    tickers = yield from possibly_ended_tickers(context, [one.ticker for one in reports if one.missing_ranges])
+
+    def limit(report: Completeness) -> Flow[Completeness]:
+        if report.ticker in tickers:
+            return limit_report_to_lifetime(context, report, wanted)
+        return _without_unpublished_time(context, report, wanted)
+
+    limited: Completeness = yield from map_results(found, limit)
+    return limited
 
 
-def limit_report_to_lifetime(context: ClientContext, report: Completeness) -> Flow[Completeness]:
-    """Return a report of funding in which no time after a stated end is missing."""
+def limit_report_to_lifetime(context: ClientContext, report: Completeness, kind: Kind = FUNDING) -> Flow[Completeness]:
+    """Return a report in which no time is missing that can have no rows: after a stated end, or not yet."""
     if not report.missing_ranges:
         return report
-    ended = yield from read_omitted_funding_ranges(context, report.ticker, report.span)
+    if kind.name in _ENDING_KINDS:
+        return _without_missing(report, (yield from read_empty_ranges(context, report.ticker, kind, report.span)))
+    if kind is FUNDING and (ended := (yield from read_omitted_funding_ranges(context, report.ticker, report.span))):
+        found = yield from _read_funding(context, report.ticker, report.span)
+        report = _clear_missing_after_end(found, ended).completeness
+    return (yield from _without_unpublished_time(context, report, kind))
+
+
+def read_empty_ranges(context: ClientContext, ticker: str, kind: Kind, span: Range) -> Flow[list[Range]]:
+    """Return the time after the stated ends of a range in which a kind that ends with trading has no rows."""
+    ended = (yield from _read_lifetime(context, ticker, is_fresh=False)).ended(span)
     if not ended:
-        return report
-    return _clear_missing_after_end((yield from _read_funding(context, report.ticker, report.span)), ended).completeness
+        return []
+    return (yield from context.read(partial(_empty_ranges, ticker=ticker, kind=kind, ended=ended), timeout_s=None))
+
+
+def log_market_end(context: ClientContext, ticker: str, span: Range) -> Flow[None]:
+    """Name a market's stated end within a range, for a result that has no ``warning``."""
+    life = yield from _read_lifetime(context, ticker, is_fresh=False)
+    if notes := [str(one) for one in life.overlapping_absences(span) if one.is_stated]:
+        _LOG.warning("%s", _append_lifetime_warning("", ticker, notes))
 
 
 def cover_holes_after_market_end(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
-    """Return an inventory in which the holes of candles and funding after a stated end count as covered."""
+    """Return an inventory in which the holes after a stated end count as covered."""
     found = list(stored)
-    with_holes = {index: one for index, one in enumerate(found) if one.kind in (BARS, FUNDING.name) and holes_of(one)}
+    kinds = (BARS, FUNDING.name, *_ENDING_KINDS)
+    with_holes = {index: one for index, one in enumerate(found) if one.kind in kinds and holes_of(one)}
     tickers = yield from possibly_ended_tickers(context, {one.ticker for one in with_holes.values()})
     for index, series in with_holes.items():
         if series.ticker in tickers:
@@ -248,13 +287,44 @@ def records_in_life(
     elif len(rows) and not life.is_active:
         notes += yield from context.read(partial(_constant_funding_warnings, found=found), timeout_s=timeout_s)
     warning = _append_lifetime_warning(found.warning, found.ticker, notes)
-    return replace(found, warning=warning, ended_at_ns=_last_end_ns(ended), _rows=rows.slice(0, limit))
+    report = yield from _without_unpublished_time(context, found.completeness, FUNDING)
+    return replace(
+        found, completeness=report, warning=warning, ended_at_ns=_last_end_ns(ended), _rows=rows.slice(0, limit)
+    )
 
 
 def _with_lifetime_warning(context: ClientContext, found: R) -> Flow[R]:
     life = yield from _read_lifetime(context, found.ticker, is_fresh=False)
+    if not life.failure:
+        found = _with_report(found, (yield from limit_report_to_lifetime(context, found.completeness, found.kind)))
     warning = _append_lifetime_warning(found.warning, found.ticker, life.notes(found.span))
     return replace(found, warning=warning, ended_at_ns=_last_end_ns(life.ended(found.span)))
+
+
+def _without_unpublished_time(context: ClientContext, report: Completeness, kind: Kind) -> Flow[Completeness]:
+    tail = unpublished_tail(report, kind, time.time_ns())
+    if tail is None:
+        return report
+    if kind is FUNDING:
+        # A settlement that is due and not stored is missing, however new it is.
+        recent = yield from _read_funding(context, report.ticker, Range(tail.start_ns - DAY_NS, tail.end_ns))
+        dues_ns = [one.time_ns + one.interval_seconds * SECOND_NS for one in recent if one.interval_seconds]
+        if max(dues_ns, default=0) < tail.end_ns:
+            return report
+    return without_tail(report, tail)
+
+
+def _empty_ranges(tables: Tables, ticker: str, kind: Kind, ended: Sequence[Range]) -> list[Range]:
+    found = []
+    for span in ended:
+        later = Range(min(span.start_ns + _LAST_TRADES_NS, span.end_ns), span.end_ns)
+        # Later trades refute the stated end, and then nothing shows when trading did end.
+        if not later or any(tables.read_runs(TICK, ticker, within=later)) or _traded_ranges(tables, ticker, [later], 0):
+            continue
+        runs, unnumbered = tables.read_runs(kind, ticker, within=span)
+        last_ns = later.start_ns if unnumbered else max((run.last_ns for run in runs), default=0)
+        found += subtract(span, [Range(0, last_ns + 1)])
+    return found
 
 
 def _read_lifetime(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_Lifetime]:
@@ -274,6 +344,9 @@ def _mark_covered_after_end(context: ClientContext, series: StoredSeries) -> Flo
     ended = [one for one in life.ended(series.span) if holes_of(series).inside(one)]
     if not ended:
         return series
+    if series.kind in _ENDING_KINDS:
+        empty = yield from read_empty_ranges(context, series.ticker, checked_stored_kind(series.kind), series.span)
+        return replace(series, covered=union([*series.covered, *intersect(series.span, empty)]))
     empty = yield from _read_untraded_ranges(context, series.ticker, ended, series.span, series.period_seconds)
     if series.period_seconds:
         empty = [_shrink_to_whole_bars(one, series.period_seconds) for one in empty]
@@ -411,13 +484,27 @@ def _ranges_without_due_funding(settlements: pa.Table, ended: Sequence[Range]) -
 
 
 def _clear_missing_after_end(found: R, ended: Sequence[Range]) -> R:
-    report = found.completeness
     known = _ranges_without_due_funding(found.to_arrow(), ended)
-    missing = _subtract_all(report.missing_ranges, known)
-    covered_ns = length_ns(subtract(report.span, missing))
-    lost = _subtract_all(report.lost_ranges, known)
-    report = replace(report, covered_ns=covered_ns, missing_ranges=missing, lost_ranges=lost)
-    is_explained = bool(found.missing) and not missing and found.warning.startswith(ErrorCode.NO_DATA)
+    return _with_report(found, _without_missing(found.completeness, known))
+
+
+def _without_missing(report: Completeness, empty: Sequence[Range]) -> Completeness:
+    if not empty:
+        return report
+    missing = _subtract_all(report.missing_ranges, empty)
+    return replace(
+        report,
+        covered_ns=length_ns(subtract(report.span, missing)),
+        missing_ranges=missing,
+        lost_ranges=_subtract_all(report.lost_ranges, empty),
+        incomplete_ranges=_subtract_all(report.incomplete_ranges, empty),
+        gaps=report.gaps if missing else (),
+    )
+
+
+def _with_report(found: R, report: Completeness) -> R:
+    """Return the records with a report that lacks less, and without a fetch's warning about the explained time."""
+    is_explained = bool(found.missing) and not report.missing_ranges and found.warning.startswith(ErrorCode.NO_DATA)
     return replace(found, completeness=report, warning="" if is_explained else found.warning)
 
 

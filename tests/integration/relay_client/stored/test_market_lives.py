@@ -186,11 +186,36 @@ def test_a_replay_ends_with_the_market_without_a_gap(client, clock, kind, end, l
         assert [isinstance(one, Gap) for one in player.items()] == [False] * count
 
 
+@pytest.mark.parametrize("table", ["ohlc", "funding"])
+def test_sql_names_the_end_at_which_it_leaves_rows_out(client, caplog, table):
+    client.sql(f"SELECT count(*) FROM {table}", tickers=ENDED)
+    assert caplog.messages == [f"OUTSIDE_LIFE: {ENDED} ended at 2023-11-14T09:30:00Z"]
+
+
 def test_completeness_is_that_of_the_funding(client):
     asked = {"kind": "funding", "start": at(0), "end": at(200), "unit": "ns"}
     assert client.completeness(ENDED, **asked).is_complete
     for ticker, report in client.completeness([ENDED, GONE, HOLED, PUT_OFF], **asked).items():
         assert report == client.funding(ticker, **span(0, 200)).completeness
+
+
+def test_no_trades_quotes_or_books_are_missing_after_a_stated_end(client):
+    asked = {"start": at(9), "end": at(200), "unit": "ns"}
+    before = (Range(at(9), at(9.5)),)
+    assert client.ticks(HOLED, **asked).missing == before
+    assert client.book_updates(HOLED, **asked).missing == before
+    for kind in ("tick", "quote", "book", "liquidation"):
+        assert client.records(HOLED, kind=kind, **asked).missing == before
+        assert client.completeness([HOLED], kind=kind, **asked)[HOLED].missing_ranges == before
+        assert client.batches(f"{HOLED}|{kind}", **asked).missing == before
+    after = client.ticks(HOLED, **span(10, 200))
+    assert (after.status, after.ended_at_ns, after.completeness.grade) == ("OK", at(9.5), "received")
+    assert client.completeness(HOLED, kind="mark", **asked).missing_ranges == (Range(at(9), at(200)),)
+
+
+@pytest.mark.parametrize("ticker", [ENDED, LATE, GONE, BACK], ids=["trade", "candle", "unstated", "listed again"])
+def test_they_stay_missing_if_the_end_is_refuted_or_unstated(client, ticker):
+    assert client.ticks(ticker, **span(100, 200)).missing == (Range(at(100), at(200)),)
 
 
 def test_a_hole_after_the_end_is_missing_in_no_inventory(world, client):

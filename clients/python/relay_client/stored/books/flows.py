@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from relay.model.books.journal import CHECKPOINT_NS
 from relay.model.books.levels import LEVELS_MAX
 from relay.model.kinds.registry import BOOK, QUOTE
-from relay.model.ranges import Range, subtract, union
+from relay.model.ranges import Range, subtract, subtract_all, union
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
@@ -17,6 +17,7 @@ from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
 from relay_client.market_flows import check_readable, has_simulated_rows
 from relay_client.stored.books.results import BookUpdates
+from relay_client.stored.lives import read_empty_ranges
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.units import read_unit_text
 from relay_client.stored.verdicts import warn_if_differing
@@ -114,6 +115,8 @@ def read_book_updates(
     if not len(rows):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     missing = subtract(span, union(one for _, proved, _ in pages for one in proved))
+    if missing:
+        missing = subtract_all(missing, (yield from read_empty_ranges(context, ticker, BOOK, span)))
     incomplete = yield from read_incomplete_ranges(context, ticker, span, timeout_s)
     unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
     return BookUpdates(ticker, span, tuple(union([*missing, *incomplete])), is_simulated, rows, unit)
