@@ -13,15 +13,17 @@ from relay.config.recordings import RecordingSetting
 from relay.errors import AccessError, RetryableError
 from relay.manager.engine.commands import SaveRecording, SendReply
 from relay.manager.engine.quotas import Quotas
+from relay.manager.recordings.engine.listings import first_listings
 from relay.manager.recordings.engine.reconciler import Reconciler
 from relay.manager.recordings.engine.recordings import RecordingList
-from relay.manager.recordings.engine.required_ranges import required_ranges_of
+from relay.manager.recordings.engine.required_ranges import RecordedSeries, required_ranges_of
 from relay.manager.recordings.recorder import Recorder, RecorderReads
 from relay.manager.reports import engine_gauges, recording_failures
 from relay.model.id_series import SERIES_STEP
 from relay.model.ranges import Range, union
 from relay.protocol.recordings import STARTING_NS
 from relay.protocol.topics import feed_name
+from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
 from relay.protocol.v1.work_pb2 import WorkHeartbeat
 from relay_client import Recording as ListedRecording
@@ -47,6 +49,7 @@ class Desk(LiveWorld):
         self.stored_ns = 0
         self.unserved = {}
         self.delisted = {}
+        self.listed_ns = {}
         super().__init__()
 
     def restart(self):
@@ -237,6 +240,19 @@ def test_the_market_list_is_fetched_hourly_for_a_contract_whose_size_may_change(
     desk.turn()
     desk.turn(3_600)
     assert desk.refreshed == refreshed
+
+
+@pytest.mark.parametrize(("since", "start"), [(0, NOW + DAY), (NOW - DAY, NOW - DAY)], ids=["live", "back-fill"])
+def test_a_pattern_requires_a_new_market_from_its_stated_listing_on(since, start):
+    desk = Desk()
+    desk.listed = [ETH]
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["tick", "quote"], periods=[60], since=since)
+    desk.turn()
+    desk.listed = [ETH, BTC]
+    desk.listed_ns = first_listings([Market(market_id=BTC, listed_at=NOW + days * DAY) for days in (1, 2)])
+    desk.turn(3 * 86_400)
+    for series in (RecordedSeries(BTC, "tick"), RecordedSeries(BTC, "ohlc", 60)):
+        assert desk.reconciler.series_holes(series).required.within.start_ns == start
 
 
 def required_starts(desk):
