@@ -137,6 +137,28 @@ def test_the_join_of_the_manual_is_null_across_a_hole(client, market):
     assert manuals_join(client, market.ticker)["ask_price"].to_pylist() == expected
 
 
+@pytest.mark.parametrize("market", [MARKETS[0], MARKETS[3]], ids=["exchange", "estimated"])
+def test_quoted_ticks_in_sql_are_those_of_the_call_also_at_the_edges_of_a_range(client, market):
+    names = ["time_ns", "price", *SIDES, "mid_1s", "mid_-70ms", "quote_clock"]
+    columns = ", ".join(f'"{name}"' for name in names)
+    query = f"SELECT {columns} FROM quoted_ticks ORDER BY time_ns, trade_number"
+    ticks = client.ticks(market.ticker, **SPAN, with_quote=True, markouts=["1s", "-70ms"])
+    whole = ticks.to_arrow().select(names).to_pylist()
+    assert client.sql(query, tickers=market.ticker).to_pylist() == whole
+    row = next(row for row in whole[50:] if row["ask_price"] and row["mid_1s"])
+    start, end = (timestamp(row["time_ns"] + offset_ns) for offset_ns in (0, 1_000))
+    assert row in client.sql(query, tickers=market.ticker, start=start, end=end).to_pylist()
+
+
+def test_quoted_ticks_can_be_counted_and_read_whole(client):
+    count = len(MARKETS[0].stored_trades)
+    assert client.sql("SELECT count(*) FROM quoted_ticks", tickers=FIRST)[0][0].as_py() == count
+    assert client.sql("FROM quoted_ticks WHERE ticker = ? LIMIT 3", [FIRST]).column_names[-5:] == [
+        *SIDES,
+        "quote_clock",
+    ]
+
+
 def test_the_validity_of_a_quote_does_not_depend_on_the_range_that_is_read(client):
     query = "SELECT number, valid_until_ns FROM quotes"
     whole = client.sql(query, tickers=FIRST).to_pylist()

@@ -196,6 +196,14 @@ def test_wrong_arguments_say_what_is_expected(client):
             book.cost(side, **size)
 
 
+def test_quoted_ticks_in_sql_fall_back_to_the_book(client):
+    names = ["bid_price", "ask_price", "quote_clock"]
+    found = client.sql(f"SELECT {', '.join(names)} FROM quoted_ticks ORDER BY time_ns, trade_number", tickers=SPOT)
+    ticks = client.ticks(SPOT, start=START_NS, end=START_NS + 86_400_000 * MS, unit="ns", with_quote=True)
+    assert "book" in found["quote_clock"].to_pylist()
+    assert found.to_pylist() == ticks.to_arrow().select(names).to_pylist()
+
+
 def test_the_example_goes_from_a_recording_to_markouts_and_slippage(world, tmp_path):
     picture = tmp_path / "plots.png"
     arguments = ("--last", "3h", "--end", "2023-11-15T02:00Z", "--values", "500", "--output", picture)
