@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from operator import methodcaller
 from pathlib import Path
 
 from rich.filesize import decimal
@@ -21,7 +22,6 @@ from relay.tables.port import StoredSeries
 from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.engine.disk_estimate import Estimate, EstimatedSeries, estimates
-from relay_client.stored.inventory import read_series
 from relay_client.values.recording import Recording
 
 __all__ = ["estimate_lines"]
@@ -80,12 +80,12 @@ def _estimate_growth(
 ) -> dict[EstimatedSeries, Estimate]:
     # Start at midnight, so that the inventory needs to read no rows.
     within = Range(align_down_ns(now_ns - _RECENT_NS, DAY_SECONDS), now_ns)
-    since = time.strftime("%Y-%m-%d", time.gmtime(within.start_ns // SECOND_NS))
     name = entries[0].name if len(entries) == 1 else "*"
     stored: list[StoredSeries] = []
     try:
         for kind in sorted({kind for entry in entries for kind in entry.kinds}):
-            stored += run(read_series(client._context, name, kind=kind, since=since, timeout_s=_WAIT_S), _WAIT_S)
+            read = methodcaller("inventory", name, kind=kind, since_ns=within.start_ns)
+            stored += run(client._context.read(read, timeout_s=_WAIT_S), _WAIT_S)
     except RelayError as error:
         failures.append(f"what is stored ({error.code})")
     measured = estimates(wanted, stored, within, {})

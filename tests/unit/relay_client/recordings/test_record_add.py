@@ -17,6 +17,7 @@ from relay.protocol.v1.recording_pb2 import RecordingState
 from relay.tables.port import StoredSeries
 from relay_client.cli import record_estimate
 from relay_client.cli.record import command
+from relay_client.common.flow import call
 from relay_client.values.recording import Recording
 
 KINDS = ["tick", "quote", "book"]
@@ -74,10 +75,13 @@ def relay(tmp_path, monkeypatch):
     (tmp_path / "run").mkdir()
     write_budget(tmp_path, Budget(50 * GB, True, 20 * GB, 10 * GB, 0, 0, yielding_bytes=10 * GB))
     stored = [_stored("book", 15 * 10**6, minutes=24), _stored("quote", 10**6, minutes=9)]
+    tables = SimpleNamespace(inventory=lambda _, kind, **__: [one for one in stored if one.kind == kind])
     return SimpleNamespace(
-        _context=SimpleNamespace(settings=SimpleNamespace(gateway_host="127.0.0.1")),
+        _context=SimpleNamespace(
+            settings=SimpleNamespace(gateway_host="127.0.0.1"),
+            read=lambda function, **_: call(lambda: function(tables)),
+        ),
         probe=lambda **_: SimpleNamespace(catalog_uri=f"sqlite:///{tmp_path}/lake/catalog.db"),
-        inventory=lambda _, kind, **__: [one for one in stored if one.kind == kind],
         statistics=lambda *_, **__: SimpleNamespace(rows=[SimpleNamespace(ticker=BTC, trades=10**8 // 17 + 1)]),
     )
 
@@ -125,7 +129,7 @@ def test_a_relay_elsewhere_that_does_not_answer_fails_no_command(relay):
     def fail(*_, **__):
         raise RetryableError("no answer")
 
-    relay.inventory = relay.statistics = fail
+    relay._context.read = relay.statistics = fail
     relay._context.settings.gateway_host = "relay.example"
     said = _said(relay, _entry("tick"))
     assert (said[0], "unknown here" in said[-1]) == ("growth of the tables: unknown", True)

@@ -17,7 +17,7 @@ BTC = "BTC/USDT.BINANCE"
 
 @pytest.fixture(autouse=True)
 def outage(monkeypatch):
-    def completeness(*_, **__):
+    def read(*_, **__):
         raise RetryableError("the tables cannot be reached")
 
     state = RecordingState(recording={"name": BTC, "kinds": ["tick"], "added_at": 10**18}, tickers=[BTC])
@@ -27,11 +27,11 @@ def outage(monkeypatch):
     state.holes.newest.add(**hole, state="LOST")
     state.holes.totals.add(state="WAITING", count=1, seconds=60)
     state.holes.totals.add(state="LOST", count=30, seconds=1_800)
-    recordings = SimpleNamespace(list=lambda **_: [Recording.of(state)], completeness=completeness)
+    recordings = SimpleNamespace(list=lambda **_: [Recording.of(state)])
     monkeypatch.setitem(
         command.commands["list"].callback.__globals__,
         "open_client",
-        lambda **_: nullcontext(SimpleNamespace(recordings=recordings)),
+        lambda **_: nullcontext(SimpleNamespace(recordings=recordings, _context=SimpleNamespace(read=read))),
     )
 
 

@@ -188,7 +188,9 @@ def test_a_printed_result_is_a_table_with_its_prices_first(monkeypatch):
 
 
 def test_several_results_and_lists_print_as_one_table():
-    trades = replace(TICKS, completeness=SimpleNamespace(missing_ranges=(SPAN,), is_lossless=False))
+    trades = replace(
+        TICKS, completeness=SimpleNamespace(missing_ranges=(SPAN,), below_grade_ranges=(), is_lossless=False)
+    )
     market = Symbol.of(Market(market_id=BTC, base_asset="<B\x1b[2J>"))
     heads = {
         "time price amount": trades,
