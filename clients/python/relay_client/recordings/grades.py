@@ -9,7 +9,7 @@ from relay.model.graded_time import GradeTotals
 from relay.model.grades import Grade
 from relay.model.periods import DAY_NS, HOUR_NS, MINUTE_NS
 from relay.model.ranges import Range
-from relay.model.venues import has_local_numbers
+from relay.model.venues import may_have_local_numbers
 from relay.tables.port import StoredSeries
 
 __all__ = ["RecordingQuality", "late_checks_notice"]
@@ -38,7 +38,7 @@ def late_checks_notice(trades: Iterable[StoredSeries], *, added_ns: int, now_ns:
         return ""
     # The hour shows at once that the checks have stopped, and the day shows a backlog behind the newest checks.
     judged = [Range(max(added_ns, start_ns), due_ns) for start_ns in (due_ns - HOUR_NS, now_ns - DAY_NS)]
-    late = [one.ticker for one in trades if has_local_numbers(one.ticker) and _is_mostly_received(one, judged)]
+    late = [one.ticker for one in trades if may_have_local_numbers(one.ticker) and _is_mostly_received(one, judged)]
     if not late:
         return ""
     markets = late[0] if len(late) == 1 else f"{len(late):,} markets, such as {late[0]},"
