@@ -190,7 +190,7 @@ def completeness_within_lifetime(context: ClientContext, kind: str, reading: Flo
     return limited
 
 
-def limit_report_to_lifetime(context: ClientContext, report: Completeness, kind: Kind = FUNDING) -> Flow[Completeness]:
+def limit_report_to_lifetime(context: ClientContext, report: Completeness, kind: Kind) -> Flow[Completeness]:
     """Return a report in which no time is missing that can have no rows: after a stated end, or not yet."""
     if not report.missing_ranges:
         return report

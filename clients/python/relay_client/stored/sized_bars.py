@@ -14,6 +14,7 @@ from relay_client.common.arguments import check_choice, checked_ticker
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.frames import Tabular
 from relay_client.stored.lasting_proofs import Proof
+from relay_client.stored.lives import limit_report_to_lifetime
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.verdicts import warn_if_differing
@@ -86,6 +87,7 @@ def read_trade_bars(
     exact = checked_size("size", size, is_whole=by == "count")
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, TICK, [ticker], span, timeout_s=timeout_s))[ticker]
+    report = yield from limit_report_to_lifetime(context, report, TICK)
     yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
     yield from warn_if_differing(context, ticker, TICK.name, span, timeout_s)
     reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)

@@ -192,6 +192,12 @@ def test_sql_names_the_end_at_which_it_leaves_rows_out(client, caplog, table):
     assert caplog.messages == [f"OUTSIDE_LIFE: {ENDED} ended at 2023-11-14T09:30:00Z"]
 
 
+def test_a_replay_names_the_end_once_and_has_no_gap_after_it(client, caplog):
+    topics = [f"{HOLED}|{kind}" for kind in ("tick", "quote", "book", "funding")]
+    assert list(client.replay(topics, start=at(10), end=at(200), unit="ns").items()) == []
+    assert caplog.messages.count(f"OUTSIDE_LIFE: {HOLED} ended at 2023-11-14T09:30:00Z") == 1
+
+
 def test_completeness_is_that_of_the_funding(client):
     asked = {"kind": "funding", "start": at(0), "end": at(200), "unit": "ns"}
     assert client.completeness(ENDED, **asked).is_complete
@@ -204,6 +210,8 @@ def test_no_trades_quotes_or_books_are_missing_after_a_stated_end(client):
     before = (Range(at(9), at(9.5)),)
     assert client.ticks(HOLED, **asked).missing == before
     assert client.book_updates(HOLED, **asked).missing == before
+    assert client.trade_bars(HOLED, by="count", size=1, **asked).missing == before
+    assert client.quotes(HOLED, clock="exchange", **asked).missing[-1].end_ns < at(10)
     for kind in ("tick", "quote", "book", "liquidation"):
         assert client.records(HOLED, kind=kind, **asked).missing == before
         assert client.completeness([HOLED], kind=kind, **asked)[HOLED].missing_ranges == before

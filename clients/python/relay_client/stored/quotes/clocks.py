@@ -12,6 +12,7 @@ from relay.model.ranges import Range
 from relay_client.common.arguments import check_choice
 from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow, call
+from relay_client.stored.lives import limit_report_to_lifetime
 from relay_client.stored.record_pages import PAGE_ROWS, RecordPages
 from relay_client.stored.stored_batches import StoredBatches
 from relay_client.stored.stored_records import StoredRecords
@@ -109,6 +110,7 @@ def _batches_by_exchange_time(
     estimates = exchange_clock(context, reply, ticker)
     dating = yield from call(partial(DatedRows, pages, ticker, span, estimates, logs=False))
     report = (yield from read_reports(context, QUOTE, [ticker], dating.stored_span, timeout_s=None))[ticker]
+    report = yield from limit_report_to_lifetime(context, report, QUOTE)
     if undated is not None:
         report = report.at_least(undated.least_grade)
     missing = yield from call(partial(dating.holes, report.missing_ranges))

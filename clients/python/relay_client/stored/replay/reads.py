@@ -30,7 +30,12 @@ from relay_client.stored.books.flows import UpdatePages, checked_depth
 from relay_client.stored.fetching import fetch_rows
 from relay_client.stored.flows import history_query, read_listed_history
 from relay_client.stored.least_grade import check_gradable
-from relay_client.stored.lives import limit_report_to_lifetime, read_omitted_funding_ranges
+from relay_client.stored.lives import (
+    limit_report_to_lifetime,
+    log_market_end,
+    possibly_ended_tickers,
+    read_omitted_funding_ranges,
+)
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.units import read_unit_text
@@ -133,6 +138,8 @@ class ReplayReads:
         self._topics = topics
         self._is_scaled = numbers == "scaled"
         self._opened: dict[str, tuple[RecordPages, dict[str, Completeness]]] = {}
+        self._possibly_ended: set[str] | None = None
+        self._checked_for_end: set[str] = set()
 
     @cached_property
     def _span(self) -> Range:
@@ -167,10 +174,10 @@ class ReplayReads:
             decimals = len(str(price)) - 1, len(str(amount)) - 1
         report = reports[ticker]
         unsettled: Sequence[Range] = ()
-        if pages.kind is FUNDING:
-            report = yield from limit_report_to_lifetime(context, report)
-            if not self._after_end:
-                unsettled = yield from read_omitted_funding_ranges(context, ticker, self._span)
+        if (yield from self._name_any_end(ticker)) or pages.kind.no_feed:
+            report = yield from limit_report_to_lifetime(context, report, pages.kind)
+        if pages.kind is FUNDING and not self._after_end:
+            unsettled = yield from read_omitted_funding_ranges(context, ticker, self._span)
         missing: Sequence[Range] = unstored_ranges(report)
         below: Sequence[Range] = report.at_least(self._least).below_grade_ranges
         dated = None
@@ -185,6 +192,18 @@ class ReplayReads:
         times = [Range(hole.from_ns, hole.to_ns) for hole in holes]
         arrivals = (yield from self._scan_arrival_times(ticker, pages.kind, times)) if self._is_by_receipt else None
         return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated, unsettled, clock)
+
+    def _name_any_end(self, ticker: str) -> Flow[bool]:
+        """Log a market's end within the range, once for all its topics. Return whether it may have ended."""
+        if self._possibly_ended is None:
+            tickers = {str(topic.ticker) for topic in self._topics}
+            self._possibly_ended = yield from possibly_ended_tickers(self._context, tickers)
+        if ticker not in self._possibly_ended:
+            return False
+        if ticker not in self._checked_for_end:
+            self._checked_for_end.add(ticker)
+            yield from log_market_end(self._context, ticker, self._span)
+        return True
 
     def _open_exchange_clock(self, ticker: str) -> Flow[ExchangeClock]:
         from relay_client.stored.quotes.exchange_times import exchange_clock
@@ -203,7 +222,7 @@ class ReplayReads:
         dated = yield from call(lambda: DatedRows(pages, ticker, self._span, clock))
         if dated.stored_span != self._span:
             reading = read_reports(context, pages.kind, [ticker], dated.stored_span, timeout_s=self._timeout_s)
-            report = (yield from reading)[ticker]
+            report = yield from limit_report_to_lifetime(context, (yield from reading)[ticker], pages.kind)
         missing = yield from call(lambda: dated.holes(unstored_ranges(report)))
         below = yield from call(lambda: dated.holes(report.at_least(self._least).below_grade_ranges))
         return dated, missing, below
@@ -234,6 +253,7 @@ class ReplayReads:
             unit="ns",
             after_end=self._after_end,
         )
+        yield from self._name_any_end(ticker)
         closed_ns = align_down_ns(min(span.end_ns, time.time_ns()), period_seconds)
         found = yield from read_listed_history(self._context, query, timeout_s=self._timeout_s, on_progress=None)
         missing = intersect(Range(align_up_ns(span.start_ns, period_seconds), closed_ns), found.missing)
