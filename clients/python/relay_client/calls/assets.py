@@ -145,7 +145,7 @@ class AssetCalls:
         """Yield the rows of ``across`` for the present.
 
         It subscribes to the markets and kinds that are stored when it starts, and ends when it is closed. Volume and
-        liquidations count in the interval in which they reach this client.
+        liquidations are for an interval that ends 5 s before the sample, because an outage takes that long to show.
         """
         query = AssetQuery.of(
             asset, quote=quote, depth_bps=depth_bps, funding_period=funding_period, include=include, exclude=exclude
