@@ -93,6 +93,7 @@ class StoredSeries:
         from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
         sources: where the rows came from, by name.
         proved, checked: the parts of ``covered`` that have these grades; see :attr:`grades`.
+        incomplete: the missing time in which a book has its rows, but no known best level.
     """
 
     ticker: str
@@ -107,6 +108,7 @@ class StoredSeries:
     sources: tuple[StoredSource, ...] = ()
     proved: Sequence[Range] = ()
     checked: Sequence[Range] = ()
+    incomplete: Sequence[Range] = ()
 
     @property
     def inner(self) -> Range:

@@ -111,6 +111,7 @@ def test_the_calls_report_time_without_a_best_level(client, case):
         "its cause": report.incomplete_ranges,
         "records": client.records(case.ticker, kind="book", **SPAN).missing,
         "inventory": client.inventory(case.ticker, kind="book")[0].missing,
+        "its cause there": client.inventory(case.ticker, kind="book")[0].incomplete,
         "sql": [Range(**row) for row in rows.to_pylist()],
         "updates": client.book_updates(case.ticker, **SPAN).missing,
         "samples": client.book_samples(case.ticker, **SPAN).missing,
@@ -136,6 +137,14 @@ def test_a_strict_export_fails_and_has_every_row(world, tmp_path):
     assert done.returncode == 5, done.stderr
     assert "the price has left the snapshot's range" in done.stderr
     assert len(pq.read_table(tmp_path / "book.parquet")) == len(LEFT.rows)
+
+
+def test_the_list_says_why_that_time_is_missing(world):
+    assert (
+        f"{LEFT.ticker}, the book has its rows but no known best level" in relay(world, "data", "list", "LEFT*").stdout
+    )
+    [listed] = json.loads(relay(world, "data", "list", LEFT.ticker, "--json").stdout)
+    assert listed["incomplete"] == listed["missing"] != []
 
 
 def test_it_is_no_hole_to_fill_or_fetch(world, client):

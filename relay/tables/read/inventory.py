@@ -22,7 +22,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, STORED_KINDS
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.range_array import RangeArray
-from relay.model.ranges import Range, union
+from relay.model.ranges import Range, common, union
 from relay.model.sources import API, FEED
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import BARS
@@ -373,10 +373,13 @@ def _kind_inventory(tables: _InventoryReader, kind: Kind, since_ns: int) -> Iter
     for ticker, tally, proved, unchecked, end_ns, incomplete, grade in proofs:
         if not (tally.rows or tally.run_parts):
             continue
-        known = proved.without([*unchecked, *incomplete()])
+        without_best = incomplete()
+        known = proved.without([*unchecked, *without_best])
         span = Range(tally.first_ns, max(tally.last_ns + 1, end_ns)) if tally.rows else Range(since_ns, since_ns)
         if not (tally.rows or known):
             continue
-        grades = grade(known)._asdict() if tables.with_grades else {}
+        parts = grade(known)._asdict() if tables.with_grades else {}
+        if without_best:
+            parts["incomplete"] = RangeArray.of(common(proved, without_best))
         sources = tally.sources()
-        yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=sources, **grades)
+        yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=sources, **parts)

@@ -15,7 +15,7 @@ from relay.tables.values import StoredSeries, StoredSource
 __all__ = ["inventory_table", "table_to_inventory"]
 
 _PLAIN = ("ticker", "kind", "period_seconds", "rows", "size_bytes")
-_RANGES = ("covered", "provisional", "from_ticks", "proved", "checked")
+_RANGES = ("covered", "provisional", "from_ticks", "proved", "checked", "incomplete")
 
 
 def inventory_table(found: Sequence[StoredSeries]) -> pa.Table:
@@ -36,7 +36,7 @@ def inventory_table(found: Sequence[StoredSeries]) -> pa.Table:
 
 
 def table_to_inventory(table: pa.Table) -> list[StoredSeries]:
-    """Reverse :func:`inventory_table`. An older reader's table may lack the sources and the grades."""
+    """Reverse :func:`inventory_table`. An older reader's table may lack the sources and the later ranges."""
     found = []
     for rows in filter(len, table.to_batches()):
         columns = {name: rows[name].to_pylist() for name in _PLAIN}

@@ -12,6 +12,7 @@ import click
 from relay.cli.suggestions import SuggestingGroup
 from relay.errors import RelayError
 from relay.model.graded_time import GradeTotals
+from relay.model.kinds.registry import LATE_KINDS
 from relay.model.periods import DAY_NS, format_period
 from relay.model.ranges import Range
 from relay.model.times import format_ns
@@ -31,6 +32,7 @@ from relay_client.stored.verdicts import read_verdict_summaries
 __all__ = ["command", "percent"]
 
 _SOURCES_SHOWN = 3
+_TICKERS_SHOWN = 3
 _Verdicts = defaultdict[tuple[str, str], dict[int, str]]
 """By ticker and kind, the verdict on each day."""
 _GROUP = "relay.data_commands"
@@ -74,10 +76,13 @@ def list_(
         found = run(reading, timeout)
         found = run(cover_holes_after_market_end(client._context, found), timeout)
         verdicts = _read_verdicts(client, tickers, found, timeout)
+        notes = [] if as_json else _late_state_notes(client, tickers, found, since, timeout)
     if as_json:
         click.echo(json.dumps([_as_json(one, verdicts[one.ticker, one.kind]) for one in found]))
     elif found:
         _print_inventory(found, verdicts)
+        for note in notes:
+            click.echo(note)
     else:
         click.echo("nothing is stored" if (tickers, kind, since) == ("*", None, None) else "nothing stored matches")
 
@@ -125,6 +130,7 @@ def _as_json(one: StoredSeries, days: dict[int, str]) -> dict[str, object]:
         "size_bytes": one.size_bytes,
         "completeness": one.completeness,
         "missing": ranges_json(tuple(one.missing)),
+        "incomplete": ranges_json(tuple(one.incomplete)),
         "sources": [
             {"name": own.name, "rows": own.rows, "ranges": ranges_json(tuple(own.ranges))} for own in one.sources
         ],
@@ -173,3 +179,31 @@ def _print_inventory(found: list[StoredSeries], verdicts: _Verdicts) -> None:
     table_console().print(table)
     if any(one.period_seconds and one.missing for one in found):
         click.echo("A bar seen only in part, such as a recording's first, is missing. `relay history` fetches it.")
+    if incomplete := [one.ticker for one in found if one.incomplete]:
+        click.echo(
+            f"In missing time of {_some(incomplete)}, the book has its rows but no known best level: the price has "
+            "left the snapshot's range. --json lists that time as `incomplete`."
+        )
+
+
+def _some(tickers: list[str]) -> str:
+    shown = ", ".join(tickers[:_TICKERS_SHOWN])
+    return shown if len(tickers) <= _TICKERS_SHOWN else f"{shown} and {len(tickers) - _TICKERS_SHOWN} more"
+
+
+def _late_state_notes(
+    client: Client, tickers: str, found: list[StoredSeries], since: str | None, timeout: int | None
+) -> list[str]:
+    """Return a note for each kind of late states that series with missing time have."""
+    notes = []
+    for late in LATE_KINDS.values():
+        holed = {one.ticker for one in found if one.kind == late.feed and holes_of(one)}
+        if not holed:
+            continue
+        stored = run(read_series(client._context, tickers, kind=late.name, since=since, timeout_s=timeout), timeout)
+        if own := [one for one in stored if one.ticker in holed]:
+            notes.append(
+                f"{sum(one.rows for one in own):,} rows of {_some([one.ticker for one in own])} came late, so their "
+                f"time is missing. `relay export --kind {late.storage.table}` has them."
+            )
+    return notes

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.errors import PeerError, SettingsError
-from relay.model.kinds.registry import QUOTE, kind_name, kind_word
+from relay.model.kinds.registry import KINDS, QUOTE, kind_name, kind_word
 from relay.model.ranges import Range, describe, intersect
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
@@ -129,18 +129,27 @@ def command(
                 code=ErrorCode.INVALID_RANGE,
             )
         note_simulation(client, (str(topic.ticker) for topic, count in counts.items() if count))
+        late_notes = {topic: _late_state_note(client, topic, source, timeout) for topic, source in sources.items()}
+    _print_counts(counts, sources, added, late_notes)
+    if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
+        raise SystemExit(EXIT_PARTIAL)
+
+
+def _print_counts(
+    counts: dict[MarketTopic, int], sources: _Sources, added: _Sources, late_notes: dict[MarketTopic, str]
+) -> None:
     for topic, count in counts.items():
         missing = sources[topic].missing if topic in sources else ()
         lack = f"; missing {describe(missing)}" if missing else ""
         click.echo(f"{topic}: {count} rows{lack}", err=True)
         if missing:
             _warn_if_incomplete(sources[topic])
+        if note := late_notes.get(topic):
+            click.echo(f"  {note}", err=True)
         if missing and topic in added:
             bounds = f"--start {format_ns(missing[0].start_ns)} --end {format_ns(missing[-1].end_ns)}"
             advice = f"relay data fetch {topic.ticker} --kind {topic.kind} {bounds}"
             click.echo(f"  a futures backtest needs them for its funding fees; `{advice}` fetches them", err=True)
-    if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
-        raise SystemExit(EXIT_PARTIAL)
 
 
 def _print_lifetime_warnings(sources: _Sources, *, after_end: bool) -> None:
@@ -156,6 +165,20 @@ def _warn_if_incomplete(source: StoredBatches) -> None:
         times = describe(source.completeness.incomplete_ranges)
         text = "the price has left the snapshot's range; the received levels are exported, but a better one may exist"
         click.echo(f"  in {times}, {text}", err=True)
+
+
+def _late_state_note(client: Client, topic: MarketTopic, source: StoredBatches, timeout: int | None) -> str:
+    """Return where the rows of missing time are, if some came late and have no exchange time; else an empty text."""
+    late = KINDS[topic.kind].late if topic.kind in KINDS else None
+    if late is None or not source.missing:
+        return ""
+    within = Range(source.missing[0].start_ns, source.missing[-1].end_ns)
+    reading = client._context.read(
+        lambda tables: tables.read_runs(late, str(topic.ticker), within=within), timeout_s=timeout
+    )
+    runs, _ = run(reading, timeout)
+    count = sum(one.last - one.first + 1 for one in runs)
+    return f"{count} more rows came late, at an unknown time; --kind {late.storage.table} exports them" if count else ""
 
 
 def _infer_file_format(output: Path) -> str:

@@ -95,5 +95,6 @@ def _with_tuples(series: StoredSeries) -> StoredSeries:
         from_ticks=tuple(series.from_ticks),
         proved=tuple(series.proved),
         checked=tuple(series.checked),
+        incomplete=tuple(series.incomplete),
         sources=tuple(replace(one, ranges=tuple(one.ranges)) for one in series.sources),
     )
