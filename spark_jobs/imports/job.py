@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -156,6 +157,7 @@ class _SeriesImport:
             skip_bad_rows=request.skip_bad_rows,
             extents=extents,
             shared_ids=_shared_ids(series.files),
+            is_own=request.is_own,
         )
         self.report = ImportReport(series.ticker, period_seconds, series.files, is_dry_run=True)
 
@@ -175,8 +177,8 @@ class _SeriesImport:
         self.report.outcomes = {extent: _outcome(extent, self._pending) for extent in parameters.extents}
         for extent, outcome in self.report.outcomes.items():
             if outcome != EQUAL and self._view is not None and self._kind is not None:
-                times = self._view.times_of(extent.numbers.start_ns, extent.numbers.end_ns)
-                check_continuation(extent, times, parameters.ticker, self._kind)
+                times_up_to = partial(self._view.times_of, extent.numbers.start_ns)
+                check_continuation(extent, times_up_to, parameters.ticker, self._kind)
 
     def commit(self, writer: BulkWriter, tables: TableSettings) -> None:
         """Commit the written files.

@@ -65,6 +65,7 @@ class ImportParameters:
         proved: the stored complete ranges around the files' time; empty for kinds in which a new row in already
             complete time is not an error.
         shared_ids: by the index of a file, the id of its first trade, if that is also the id of another file's last.
+        is_own: the files are this installation's raw messages.
     """
 
     ticker: str
@@ -79,6 +80,7 @@ class ImportParameters:
     extents: tuple[Extent, ...] = ()
     proved: tuple[Range, ...] = ()
     shared_ids: Mapping[int, int] = field(default_factory=dict)
+    is_own: bool = False
 
 
 @dataclass(slots=True)
@@ -122,7 +124,15 @@ def _build_file_batch(
     if parameters.extents:
         kind = KINDS[parameters.kind]
         parts = {source: rows.cast(kind.storage.columns) for source, rows in parts.items()}
-        return FileRunBatch(parameters.view, parts, kind, result.span, parameters.proved, parameters.extents)
+        return FileRunBatch(
+            parameters.view,
+            parts,
+            kind,
+            result.span,
+            parameters.proved,
+            parameters.extents,
+            distrusts_stored=parameters.is_own,
+        )
     if parameters.kind == "trades":
         return _ticks(parameters, _numbered_trades(parameters, parts, result), result)
     rows = pa.concat_tables(parts.values())

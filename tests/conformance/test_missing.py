@@ -118,7 +118,7 @@ SCENARIOS = [
     ("COVERED", [(0, 20, LOSS), (15, 60, {})], [(10, 15)]),
 ]
 BOOKS = [book_case(*scenario) for scenario in SCENARIOS]
-BOOKS.append(book_case("DELETED", [(0, 60, {})], [(19, 40)], has_deletion=True))
+BOOKS.append(book_case("DELETED", [(0, 60, {})], [(19, 30)], has_deletion=True))
 HOLES = [Range(at(9), at(15) + 1), Range(at(19), at(30) + 1)]
 TRADES, QUOTES = (Case("A/USD.KRAKEN", one, numbered("A/USD.KRAKEN", one), HOLES, True) for one in (TICK, QUOTE))
 CASES = [*BOOKS, TRADES, QUOTES]

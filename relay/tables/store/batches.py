@@ -118,6 +118,7 @@ class FileRunBatch:
     Attributes:
         parts: the chunk's rows, by the index of their file.
         extents: the ranges of times and numbers of all files in the import.
+        distrusts_stored: the rows correct the stored ones, so no whole book is built from those.
     """
 
     table: SeriesView | None
@@ -126,6 +127,7 @@ class FileRunBatch:
     span: Range
     proved: Sequence[Range]
     extents: Sequence[Extent]
+    distrusts_stored: bool = False
 
 
 class _SourceTables(Protocol):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -142,14 +142,16 @@ def overlap_error(kind: Kind, ticker: str, both: Range) -> SettingsError:
     )
 
 
-def check_continuation(extent: Extent, times: pa.ChunkedArray, ticker: str, kind: Kind) -> None:
+def check_continuation(extent: Extent, times_up_to: Callable[[int], pa.ChunkedArray], ticker: str, kind: Kind) -> None:
     """Raise if stored rows after the file continue its numbers. A read would apply them to the wrong book.
 
     Args:
-        times: the times of the stored rows whose numbers lie in the extent or directly follow it.
+        times_up_to: returns the times of the stored rows from the extent's first number up to and including another.
     """
-    later = times.filter(pc.greater_equal(times, extent.span.end_ns))
-    if len(later):
+    times = times_up_to(extent.numbers.end_ns)
+    if (times.to_numpy() >= extent.span.end_ns).any():
+        # A deletion gives the number of its last row to a whole book, so it must take one more.
+        later = times_up_to(extent.numbers.end_ns + 1) if kind is BOOK else times
         raise SettingsError(
             f"the stored {kind.storage.table} of {ticker} go on after the file's end, and would be mistaken for its "
             f"continuation; first run `relay data delete {ticker} --kind {kind.name} "

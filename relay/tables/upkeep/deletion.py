@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
@@ -21,21 +22,33 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
-from relay.model.evidence import source_of
+from relay.errors import RetryableError
+from relay.model.books.cuts import checkpoint_at_cut
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.evidence import Run, source_of
 from relay.model.kinds.matching import matching_of
-from relay.model.kinds.registry import KINDS, TICK
+from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.kinds.storage import PROVENANCE
 from relay.model.kinds.tick.matching import time_steps_ns
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.windows import ManifestWindow, iter_data_files, matching_windows, windows_of
 from relay.tables.filters import before_filter, equal_filter, numbers_filter, since_filter, tickers_filter
+from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.internals import all_rows_match
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.rows.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name
+from relay.tables.rows.deleted import (
+    DELETED_PREFIX,
+    KIND_OF_TABLE,
+    Deletion,
+    deletions,
+    series_name,
+    without_blocked_rows,
+)
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.rows.imported import MARKED_TABLES
 from relay.tables.rows.source_rows import source_arrow_filter, source_filter
@@ -47,6 +60,7 @@ from relay.tables.verify.stored import withdraw_verdicts
 __all__ = ["DeletedRows", "TableDeleter"]
 
 _PAGE_ROWS = 200_000
+_BOOKS_TABLE = BOOK.storage.table
 _Series = tuple[str, str, int]
 """Ticker, kind and period."""
 _RANGES_MAX = 100
@@ -129,9 +143,12 @@ class TableDeleter(TableRewriter):
             lambda ticker, kind: cuts((ticker, kind, 0)),
             is_deleted=not deletion.deleted_source,
         )
+        books = self._books_at_end(deletion)
         self._remove(self._removals_by_table(deletion, cuts), is_due=is_deletion_pending)
         for table in reversed(deletion.tables):
-            self._commit(table, properties={key: done.text()}, is_due=is_deletion_pending)
+            # The books take the numbers of removed rows. So they are added last, by a commit that happens only once.
+            new = self._write_books(books) if table == _BOOKS_TABLE else []
+            self._commit(table, properties={key: done.text()}, new=new, is_due=is_deletion_pending)
 
     def finish(self, is_meant: Callable[[Deletion], bool] = lambda _: True) -> list[Deletion]:
         """Carry out the deletions that were ordered and are not done; return them.
@@ -170,6 +187,36 @@ class TableDeleter(TableRewriter):
             for from_one_end in (windows, windows[:0:-1]):
                 times += next(filter(None, map(file_time_bounds, from_one_end)), ())
         return Range(min(times), max(times)) if times else None
+
+    def _books_at_end(self, deletion: Deletion) -> pa.Table:
+        """Return a whole book for each ticker whose updates go on after the deleted time."""
+        found = [BOOK.storage.columns.empty_table()]
+        deleted = deletion.rows(_BOOKS_TABLE)
+        end_ns = deletion.end_ns
+        # Write nothing more than necessary while the disk is full.
+        if deleted is None or end_ns >= TIME_NS_MAX or self._room_bytes is not None:
+            return found[0]
+        is_removed = partial(_matching_mask, deleted & deletion.preexisting_rows_filter(_BOOKS_TABLE))
+        stored = SeriesSnapshot(self._table(_BOOKS_TABLE), BOOK.storage, caches_groups=not deletion.ticker)
+        near = Range(max(0, end_ns - CHECKPOINT_NS), end_ns + CHECKPOINT_NS)
+        runs_by_ticker: dict[str, list[Run]] = {}
+        with suppress(RetryableError):
+            runs_by_ticker = stored.summarized_runs(deletion.ticker or None, near)
+        for ticker, runs in sorted(runs_by_ticker.items()):
+            if any(run.first_ns < end_ns <= run.last_ns for run in runs):
+                # A damaged or lost file must not keep rows from being deleted.
+                with suppress(RetryableError):
+                    found.append(checkpoint_at_cut(stored.pages_of(ticker), end_ns, is_removed))
+        return pa.concat_tables(found)
+
+    def _write_books(self, books: pa.Table) -> list[DataFile]:
+        """Write the files of whole books, without those whose time another deletion has taken meanwhile."""
+        if not len(books):
+            return []
+        with storage_errors(f"writing to market.{_BOOKS_TABLE}"):
+            table = self._table(_BOOKS_TABLE)
+            rows = without_blocked_rows(_BOOKS_TABLE, books, table.properties)
+            return write_files(table.metadata, rows, table.io) if len(rows) else []
 
     def _removals_by_table(self, deletion: Deletion, cuts: Callable[[_Series], Sequence[Range]]) -> dict[str, Removal]:
         own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
@@ -273,6 +320,11 @@ class TableDeleter(TableRewriter):
         elif name in SERIES_TABLES and deletion.stored is not None:
             matching = And(matching, parse(f"received_ns <= {deletion.at_ns}"))
         return all_rows_match(self._table(name).schema(), matching)
+
+
+def _matching_mask(matching: pc.Expression, rows: pa.Table) -> Any:
+    places = rows.append_column("place", pa.array(np.arange(len(rows)))).filter(matching)["place"]
+    return np.isin(np.arange(len(rows)), places.to_numpy())
 
 
 def _time_column(name: str) -> tuple[str, int]:

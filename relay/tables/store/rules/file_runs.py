@@ -8,14 +8,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.model.books.cuts import checkpoint_at_cut
 from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 from relay.model.ranges import Range, describe, intersect
 from relay.tables.read.matching import is_well_inside, match_rows, range_indices
@@ -68,12 +70,51 @@ def match_runs(batch: FileRunBatch, *, replace: bool) -> MatchedRows:
     pending = PendingWrite(counts=counts, outcomes=list(outcomes.items()))
     if replaced:
         pending.replaced = [batch.span]
+        cuts = [] if batch.distrusts_stored else [_cut_at_end(batch, one) for one in replaced]
+        taken += [cut.book for cut in cuts if cut is not None]
+        tails = np.concatenate([np.zeros(0, np.int64), *(cut.tail for cut in cuts if cut is not None)])
         # A replacement removes all rows of the chunk's time, so the others are written again.
-        taken += [
-            page.filter(~np.logical_or.reduce([one.holds(page) for one in replaced]))
-            for _, page in _stored_pages(batch)
-        ]
+        for _, page in _stored_pages(batch):
+            is_replaced = np.logical_or.reduce([one.holds(page) for one in replaced])
+            taken.append(page.filter(~(is_replaced | np.isin(page["number"].to_numpy(), tails))))
     return MatchedRows(pa.concat_tables([nothing, *taken]).sort_by("number"), pending)
+
+
+class _Cut(NamedTuple):
+    """The whole book with which a stored run goes on after a file, and the numbers of further rows that it replaces."""
+
+    book: pa.Table
+    tail: Any
+
+
+def _cut_at_end(batch: FileRunBatch, replacing: _ExtentComparison) -> _Cut | None:
+    """Return how the stored book goes on after a file that replaces a part of its run; None if nothing is needed."""
+    extent = replacing.extent
+    end_ns = extent.span.end_ns
+    if batch.table is None or not extent.is_of_books or not batch.span.start_ns < end_ns <= batch.span.end_ns:
+        return None
+    stored = batch.table.snapshot()
+    ticker = batch.table.ticker
+    # The run's last updates in the file's time may have been received after it, as if they were the next file's.
+    near = Range(max(batch.span.start_ns, end_ns - 2 * RECEIPT_LAG_NS), end_ns)
+    rows = stored.read(ticker, near).sort_by("number")
+    numbers = rows["number"].to_numpy()
+    is_held = replacing.holds(rows)
+    runs = numbers - np.arange(len(numbers))
+    tail = numbers[np.isin(runs, runs[is_held]) & ~is_held & (numbers > numbers[is_held].max(initial=0))]
+
+    def is_removed(some: pa.Table) -> Any:
+        return replacing.holds(some) | np.isin(some["number"].to_numpy(), tail)
+
+    book = checkpoint_at_cut(stored.pages_of(ticker), end_ns, is_removed)
+    if not len(book):
+        return None
+    # It must neither share a number with a file's rows, nor lie in the time of the next file.
+    number = book["number"][0].as_py()
+    for other in batch.extents:
+        if other.numbers.start_ns - 1 <= number <= other.numbers.end_ns or other.holds(book)[0]:
+            return None
+    return _Cut(book, tail)
 
 
 def _stored_pages(batch: FileRunBatch) -> Iterator[tuple[Range, pa.Table]]:

@@ -3,6 +3,7 @@
 import gzip
 import json
 from bisect import bisect_right
+from contextlib import closing
 from decimal import Decimal
 
 import pyarrow.parquet as pq
@@ -13,9 +14,11 @@ from click.testing import CliRunner
 from relay.errors import SettingsError
 from relay.model.books.updates import update_pages
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
-from relay.model.ranges import Range
+from relay.model.ranges import Range, intersect
 from relay.model.times import format_ns
 from relay.tables.reader import open_tables
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
 from relay_client.common.files import write_batches
 from relay_client.export.tardis import tardis_batches
 from spark_jobs import cli
@@ -282,11 +285,73 @@ def delete(lake, group, *arguments):
     return CliRunner().invoke(group, arguments, catch_exceptions=False)
 
 
-def test_a_deleted_update_leaves_a_gap_up_to_the_next_whole_book(lake):
+def second_ns(second):
+    return (T0_US + round(second * 10**6)) * 1_000
+
+
+def delete_seconds(lake, first, end):
+    times = "--start", format_ns(second_ns(first)), "--end", format_ns(second_ns(end))
+    assert delete(lake, delete_command, BTC, "--kind", "book", *times).exit_code == 0
+
+
+def listed_holes(lake):
+    [series] = open_tables(lake.settings).inventory(BTC, kind="book")
+    return series.missing
+
+
+def test_a_book_is_known_from_the_end_of_deleted_time(lake):
     lake.increments(ROWS)
-    start, end = (format_ns((T0_US + at * 10**6) * 1_000) for at in (2, 3))
-    assert delete(lake, delete_command, BTC, "--kind", "book", "--start", start, "--end", end).exit_code == 0
-    assert lake.bids(1, 1.5, 2, 5, 8.5) == [[10], None, None, None, [7.5]]
+    delete_seconds(lake, 2, 3)
+    assert lake.bids(1, 1.5, 2, 3, 5, 8.5) == [[10], None, None, [12, 11, 10], [12, 11], [7.5]]
+    assert listed_holes(lake)[0] == Range(second_ns(1) + 1, second_ns(3))
+
+
+GROWING = [(0, 0, "true,bid,1,1"), *((at, at, f"false,bid,{at + 1},1") for at in range(1, 20))]
+
+
+def best_bids(lake, *seconds):
+    return [bids and (bids[0], len(bids)) for bids in lake.bids(*seconds)]
+
+
+def test_the_time_of_a_single_deleted_update_stays_missing(lake):
+    """A whole book in its place would close the hole in the numbers."""
+    lake.increments(GROWING)
+    delete_seconds(lake, 5, 6)
+    assert best_bids(lake, 4, 5, 5.5) == [(5, 5), None, None]
+
+
+def test_a_deletion_of_the_next_time_moves_the_whole_book(lake):
+    lake.increments(GROWING)
+    delete_seconds(lake, 5, 10)
+    delete_seconds(lake, 10, 12.5)
+    assert best_bids(lake, 4, 10, 12, 12.5, 15) == [(5, 5), None, None, (13, 13), (16, 16)]
+    assert lake.rows(BOOK, BTC)["kind"].to_pylist().count("CHECKPOINT") == 1
+
+
+def test_a_book_is_known_from_the_cut_off_of_retention(lake):
+    lake.increments(GROWING)
+    with closing(TableDeleter(lake.settings)) as deleter:
+        deleter.delete("retention-book", Deletion("", BOOK.name, 0, 0, second_ns(10), second_ns(100), keep_days=1))
+    assert best_bids(lake, 9, 10, 15) == [None, (11, 11), (16, 16)]
+    assert listed_holes(lake) == []
+
+
+def test_the_whole_book_at_the_end_of_deleted_time_goes_with_its_file(lake):
+    lake.increments(GROWING)
+    delete_seconds(lake, 5, 10)
+    assert delete(lake, command, "--undo", "book.csv", "--ticker", BTC).exit_code == 0
+    assert not len(lake.rows(BOOK, BTC))
+
+
+@pytest.mark.parametrize("last", [(10.5, 10.5), (10.5, 9.5)], ids=["same delay", "an update is received after it"])
+def test_a_book_is_known_from_the_end_of_replaced_time(lake, last):
+    lake.increments(GROWING)
+    rows = [(4.5, 4.5, "true,bid,100,1"), (*last, "false,bid,101,1")]
+    path = timed_file(lake, "other", "is_snapshot,side,price,amount", rows)
+    for outcome in ("replaced", "equal"):
+        assert lake.load(path, "--ticker", BTC, "--replace")["series"][0]["outcome"] == outcome
+        assert best_bids(lake, 4, 6, 10.75, 15) == [(5, 5), (100, 1), (11, 11), (16, 16)]
+        assert listed_holes(lake) == [Range(second_ns(4) + 1, second_ns(4.5))]
 
 
 @pytest.mark.parametrize(
@@ -329,6 +394,23 @@ def test_a_file_that_leaves_the_book_crossed_is_reported_and_unavailable_from_th
     report = lake.increments([*rows, (130, 130, "true,bid,90,1"), (131, 131, "false,bid,90,2")])
     assert "stayed crossed" in json.dumps(report)
     assert lake.bids(5, 30, 100, 130.5) == [[100, 90], None, None, [90]]
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        [(3, 3, "false,ask,1,1"), *((at, at, f"false,bid,2,{at}") for at in range(4, 30))],
+        [(3, 3, "false,ask,1,1"), (29, 29, "false,bid,2,9")],
+        [(3, 3, "false,bid,x,1"), *((at, at, f"false,bid,2,{at}") for at in range(4, 30))],
+    ],
+    ids=["crossed", "crossed and silent", "a bad row"],
+)
+@pytest.mark.parametrize("since", [0, 20])
+def test_the_list_misses_a_broken_book_up_to_the_end_of_its_file(lake, rest, since):
+    lake.increments([(0, 0, "true,bid,2,1"), (1, 1, "false,bid,2,2"), *rest], "--skip-bad-rows")
+    found = open_tables(lake.settings).inventory(BTC, kind="book", since_ns=since and second_ns(since))
+    assert not intersect(Range(second_ns(9), second_ns(30)), [part for one in found for part in one.covered])
+    assert since or found[0].missing[-1].end_ns == second_ns(29)
 
 
 def test_a_book_stays_whole_where_a_few_exchange_times_step_back(lake):
