@@ -10,6 +10,7 @@ from relay.protocol.v1.read_pb2 import ReadRequest
 __all__ = ["to_legacy_columns"]
 
 _LATER = {"sources", "fetched_from", "exchange_trade_id", "is_block", "depth", "is_special", "proved", "checked"}
+_LATER |= {"incomplete"}
 
 
 def to_legacy_columns(request: ReadRequest, rows: pa.Table) -> pa.Table:
