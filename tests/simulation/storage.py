@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import defaultdict, deque
 from dataclasses import replace
+from operator import attrgetter
 
 import numpy as np
 import pyarrow as pa
@@ -22,7 +23,7 @@ from relay.model.evidence import (
     unrefuted_spans_from_dicts,
 )
 from relay.model.kinds.registry import KINDS
-from relay.model.ranges import Range, intersect
+from relay.model.ranges import Range, common, intersect
 from relay.protocol.past_rows import is_from_feed
 from relay.protocol.record_batch import batch_messages
 from relay.protocol.topics import feed_name, split_feed
@@ -35,6 +36,7 @@ from relay.tables.rows.spans import span_row
 from relay.tables.store.rules.id_restarts import renumber_to_stored_series
 from relay.tables.store.rules.overlapping_runs import without_overlaps
 from relay.tables.store.spans import fetched_spans
+from relay.tables.verify.lost_quotes import LostQuoteFinder
 from spark_jobs.fetch.rows.decode import progress_receipt_row, read_fetched
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
@@ -169,6 +171,18 @@ class Tables(MemoryTables):
         evidence = replace(self._evidence(feed), read=read)
         complete = proved_time(KINDS[name], evidence, _ALWAYS)
         return grade_time(KINDS[name], ticker, evidence, complete, within=_ALWAYS).proved
+
+    def check_quotes(self, ticker):
+        """Compare a market's quotes with its book as the maintenance job does. Return the checked time."""
+        quotes, books = (
+            sorted(self.rows[feed_name(ticker, name)].values(), key=attrgetter("timestamp", "number"))
+            for name in ("quote", "book")
+        )
+        if not quotes or not books:
+            return []
+        agreeing, lost = LostQuoteFinder().add(_table("quote", quotes), _table("book", books)).get(ticker, ([], []))
+        self._fetched_spans[feed_name(ticker, "quote")] += [loss_row(ticker, "quote", one, "book") for one in lost]
+        return common(agreeing, self.complete_time(feed_name(ticker, "quote")))
 
     def _evidence(self, feed):
         runs = self.runs(feed)

@@ -1,4 +1,4 @@
-"""A book's next update proves the silence of its quotes, also while REST fails."""
+"""A book's next update confirms the silence of its quotes, or shows a loss, also while REST fails."""
 
 from contextlib import contextmanager
 
@@ -19,6 +19,8 @@ def _sockets(world, *kinds):
 
 def _missing(world, within):
     feeds = [feed for feed in world.recorded_feeds() if "|" in feed]
+    for ticker in world.markets:
+        world.tables.check_quotes(ticker)
     return {feed: holes for feed in feeds if (holes := subtract(within, world.tables.complete_time(feed)))}
 
 
@@ -38,6 +40,16 @@ def test_no_time_is_missing_while_rest_fails_for_ten_minutes(seed, has_quote_tim
     with world.running({QUIET: ["tick", "quote", "book"], "QUIET/USDT.BYBIT": ["quote", "book"]}):
         for socket in _sockets(world, slower):
             socket.down.latency = 400 * MS
+        outage = _fail_rest(world, 10 * MINUTE)
+        assert _missing(world, outage) == {}
+        if has_quote_times:
+            earlier = Range(outage.start_ns, outage.end_ns - 3 * MINUTE)
+            assert subtract(earlier, world.tables.check_quotes(QUIET)) == []
+
+
+def test_the_silences_of_quiet_quotes_are_received_without_any_witness():
+    with World(2).running({QUIET: ["quote"]}) as world:
+        world.scheduler.run(3 * MINUTE)
         assert _missing(world, _fail_rest(world, 10 * MINUTE)) == {}
 
 
@@ -68,12 +80,12 @@ def test_a_change_that_a_mute_channel_has_left_out_is_missing(muted, resumed):
         for socket in _sockets(world, *resumed):
             socket.tickers[:] = [STILL]
         change()
-        world.scheduler.run(15 * SECOND)
+        world.scheduler.run(25 * SECOND)
         assert _missing(world, lost)[f"{STILL}|quote"] == [lost]
         assert world.tables.has_row(f"{STILL}|quote", lost.end_ns, world.scheduler.now)
 
 
-def test_a_quote_that_waits_for_its_book_is_stored_when_its_connection_ends():
+def test_a_quote_after_a_long_silence_is_stored_when_its_connection_ends():
     with _unproved_silence() as (world, change):
         changed_ns = world.scheduler.now
         change()

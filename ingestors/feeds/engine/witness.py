@@ -193,14 +193,14 @@ class MuteChannelDetector:
         return seen_ns - self._silence.since_ns >= _SETTLE_NS
 
     @property
-    def doubted_from_ns(self) -> int:
-        """From when the silence counts as missing if a message ends it; ``INT64_MAX`` if nothing speaks against it.
+    def is_overdue(self) -> bool:
+        """Whether the channel should have sent that change by now. Its silence is then doubted."""
+        return self._silence.suspicion is not None and self._silence.suspicion.is_overdue
 
-        A witness may have shown a change. Without any witness, a trade or the channel's own rate may suggest one.
-        """
+    @property
+    def doubted_from_ns(self) -> int:
+        """When the silence is doubted without any witness, for a trade or the channel's rate; else ``INT64_MAX``."""
         silence = self._silence
-        if silence.suspicion is not None and silence.suspicion.is_overdue:
-            return 0
         unwitnessed_ns = max(self.agreed_ns, silence.since_ns)
         unwitnessed_ns += _UNWITNESSED_NS if silence.is_unanswered else _UNASKED_NS
         if silence.traded_ns > self.agreed_ns:

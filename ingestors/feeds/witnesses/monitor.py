@@ -18,6 +18,7 @@ from ingestors.feeds.witnesses.channel import ChannelEvidence, WatchedChannel
 from ingestors.feeds.witnesses.polls import PricePolls
 from relay.model.kinds.registry import QUOTE
 from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.book_pb2 import Quote
@@ -177,7 +178,7 @@ class MuteChannelMonitor:
         if watch.is_suspected_mute or watch.is_mute:
             return now_ns
         if one.needs_witness and not one.is_doubted:
-            return min(watch.doubted_from_ns, now_ns + _CHECK_INTERVAL_MAX_NS)
+            return min(_doubted_from_ns(one), now_ns + _CHECK_INTERVAL_MAX_NS)
         return now_ns + _CHECK_INTERVAL_MAX_NS
 
     def _check_channel(self, one: ChannelEvidence, now_ns: int, offset_ns: int) -> None:
@@ -198,11 +199,11 @@ class MuteChannelMonitor:
     def _report_silence(self, one: ChannelEvidence, now_ns: int, offset_ns: int) -> None:
         """Tell a quote feed whether its silence is doubted. A book's sequence reveals a loss by itself."""
         channel = one.channel
-        doubted_from_ns = one.watch.doubted_from_ns
-        # After a pause of this process, messages may still wait in the connection.
-        is_doubted = now_ns >= doubted_from_ns and (
-            one.is_doubted or channel.passed_ns() - offset_ns >= doubted_from_ns
-        )
+        doubted_from_ns = _doubted_from_ns(one)
+        is_doubted = now_ns >= doubted_from_ns
+        if is_doubted and not one.is_doubted:
+            # After a pause of this process, messages may still wait in the connection.
+            is_doubted = one.watch.is_overdue or channel.passed_ns() - offset_ns >= doubted_from_ns
         witnessed_ns = one.watch.agreed_ns + offset_ns
         channel.feed.on_witnessed(witnessed_ns, is_doubted=is_doubted, lead_ns=channel.clock_lead_ns())
         if is_doubted != one.is_doubted:
@@ -277,8 +278,7 @@ class MuteChannelMonitor:
     def _compare_with_trades(self, one: ChannelEvidence, now_ns: int) -> None:
         if (trades := self._feed_of(one.ticker)) is not None:
             if 0 < one.traded_ns < trades.output.newest_ns:
-                has_sibling = one.sibling is not None and one.watch.agrees(one.levels, one.sibling.levels)
-                one.watch.on_trade(now_ns, has_sibling=has_sibling)
+                one.watch.on_trade(now_ns, has_sibling=_other_channel_agrees(one))
             one.traded_ns = trades.output.newest_ns
 
     def _on_mute(self, one: ChannelEvidence) -> None:
@@ -338,6 +338,19 @@ def _compare_prices(one: ChannelEvidence, shown: BestLevels, asked_ns: int, now_
         one.watch.postpone_poll(now_ns)
         return
     one.watch.on_answer(one.levels, shown, asked_ns, now_ns)
+
+
+def _doubted_from_ns(quotes: ChannelEvidence) -> int:
+    """Return from when a silence is doubted. With a book, the comparison of the stored rows shows a loss in either."""
+    if quotes.watch.is_overdue:
+        return 0
+    has_book = quotes.sibling is not None and quotes.sibling.levels is not None
+    return INT64_MAX if has_book else quotes.watch.doubted_from_ns
+
+
+def _other_channel_agrees(one: ChannelEvidence) -> bool:
+    """Return whether the market's other channel had the same best levels at its last check."""
+    return one.sibling is not None and one.watch.agrees(one.levels, one.sibling.levels)
 
 
 def _is_comparable(one: ChannelEvidence) -> bool:

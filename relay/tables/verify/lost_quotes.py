@@ -15,7 +15,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.books.validity import GAP
+from relay.model.books.validity import GAP, MUTE
 from relay.model.exchanges import facts_of
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.periods import SECOND_NS
@@ -114,8 +114,9 @@ class _Market:
         """Return the silences between consecutive quotes that cover most of a gap of the book, from its start on."""
         received = quotes["received_ns"]
         found = []
-        while self.gaps and self.gaps[0].end_ns <= received.max(initial=0):
-            gap = self.gaps.popleft()
+        for gap in list(self.gaps):
+            if gap.end_ns <= received.max(initial=0):
+                self.gaps.remove(gap)
             length_ns = gap.end_ns - gap.start_ns
             shared_ns = np.minimum(received[1:], gap.end_ns) - np.maximum(received[:-1], gap.start_ns)
             is_silent = (np.diff(quotes["number"]) == 1) & (2 * shared_ns > length_ns) & (length_ns >= _GAP_MIN_NS)
@@ -141,7 +142,7 @@ class LostQuoteFinder:
         Args:
             quotes, books: the rows of one time, sorted by ticker and time.
         """
-        losses = [one for one in pc.unique(books["reason"]).drop_null().to_pylist() if one.startswith(GAP)]
+        losses = [one for one in pc.unique(books["reason"]).drop_null().to_pylist() if one.startswith((GAP, MUTE))]
         is_loss = pc.is_in(books["reason"], pa.array(losses, pa.string())).to_numpy()
         is_delta = pc.equal(books["kind"], "DELTA").to_numpy()
         all_quotes = _records(quotes, _QUOTE)

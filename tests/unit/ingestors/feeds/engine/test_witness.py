@@ -107,10 +107,10 @@ def test_after_a_mute_channel_a_run_begins_by_rest_only_if_the_market_is_quiet()
     assert channel.on_answer(None, MORE, 19 * S, 19 * S) is WitnessResult.PRESENT_STATE
 
 
-def test_rest_must_differ_twice_and_the_time_is_unproved_meanwhile():
+def test_rest_must_differ_twice_and_the_silence_is_doubted_meanwhile():
     channel = watch()
     channel.on_answer(OWN, MORE, 4 * S, 4 * S)
-    assert (channel.detect_mute(7 * S, 7 * S), channel.doubted_from_ns <= 7 * S) == (False, True)
+    assert (channel.detect_mute(7 * S, 7 * S), channel.is_overdue) == (False, True)
     channel.on_answer(OWN, HIGHER, 8 * S, 8 * S)
     assert channel.detect_mute(8 * S, 8 * S)
 
@@ -119,7 +119,7 @@ def test_rest_that_was_seen_to_lag_raises_no_second_suspicion():
     channel = watch()
     channel.on_answer(OWN, MORE, 4 * S, 4 * S)
     channel.on_answer(OWN, OWN, 8 * S, 8 * S)
-    assert channel.doubted_from_ns > 8 * S
+    assert not channel.is_overdue
     channel.reset_silence(19 * S, 20 * S)
     channel.on_answer(OWN, MORE, 25 * S, 25 * S)
     assert not channel.is_suspected_mute
@@ -166,7 +166,7 @@ def test_rest_that_still_shows_what_the_channel_has_replaced_raises_no_alarm_and
     for now_s in range(63, 120, 3):
         channel.on_answer(MORE, OWN, now_s * S, now_s * S)
         assert not channel.detect_mute((now_s + 1) * S, (now_s + 1) * S)
-    assert channel.doubted_from_ns <= 120 * S
+    assert channel.is_overdue
     channel.reset_silence(0, 121 * S)
     assert channel.on_answer(None, OWN, 125 * S, 125 * S) is WitnessResult.NOTHING
     assert channel.on_answer(None, MORE, 135 * S, 135 * S) is WitnessResult.PRESENT_STATE
