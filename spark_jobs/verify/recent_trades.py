@@ -30,7 +30,7 @@ from relay.tables.verify.marks import Finding
 __all__ = ["RecentTradeCheck"]
 
 _TRADE_COLUMNS = pa.schema(map(TICK.storage.columns.field, ("ticker", *SUMMED_COLUMNS)))
-_STEP_NS = 2 * MINUTE_NS
+_STEP_NS = MINUTE_NS
 """The time whose trades are in memory at once."""
 _MINUTES_KEPT = 60
 """How many of a market's newest minutes with trades show whether its candles usually agree."""
@@ -160,10 +160,10 @@ def _sum_trades(
     for step in _steps(_hull(list(hulls.values()))):
         if stopping.is_set():
             break
-        tickers = [ticker for ticker, hull in hulls.items() if intersect(step, [hull])]
-        trades = snapshot.read_many(tickers, step, _TRADE_COLUMNS)
-        for ticker, rows in rows_by_ticker(trades):
-            sums[ticker].add(trades[rows])
+        tickers = [
+            ticker for ticker, hull in hulls.items() if hull.start_ns < step.end_ns and step.start_ns < hull.end_ns
+        ]
+        PeriodSums.add_markets(sums, snapshot.read_many(tickers, step, _TRADE_COLUMNS))
     return sums
 
 

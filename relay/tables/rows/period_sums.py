@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 import pyarrow as pa
@@ -10,6 +10,7 @@ import pyarrow as pa
 from relay.model.candles.comparison import Bar, ClosingTrade, TradeDetails
 from relay.model.candles.conventions import CandleConventions
 from relay.model.periods import SECOND_NS, origin_seconds
+from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.rows.trade_sums import TRADE_COLUMNS, merge_trade_sums, run_starts, sums_to_bar_columns, trade_sums
 
 __all__ = ["SUMMED_COLUMNS", "PeriodSums"]
@@ -26,14 +27,30 @@ class PeriodSums:
         self._origin_ns = origin_seconds(period_seconds) * SECOND_NS
         self._sums: list[pa.Table] = []
         self._sums_without_blocks: list[pa.Table] = []
+        self._made: dict[int, Bar] | None = None
         self._block_starts = set[int]()
         self._closing: dict[int, list[ClosingTrade]] = {}
 
     def add(self, trades: pa.Table) -> None:
         """Add a page that is not empty."""
         starts = self._period_starts(trades["time_ns"])
-        sums = trade_sums(trades, run_starts(starts))
+        self._add_summed(trades, starts, trade_sums(trades, run_starts(starts)))
+
+    @staticmethod
+    def add_markets(markets: Mapping[str, PeriodSums], trades: pa.Table) -> None:
+        """Add a page of several markets with the same period, sorted by ticker. One sum costs far less than many."""
+        if not (parts := dict(rows_by_ticker(trades))):
+            return
+        starts = next(iter(markets.values()))._period_starts(trades["time_ns"])
+        firsts = np.union1d(run_starts(starts), [rows.start for rows in parts.values()])
+        sums = trade_sums(trades, firsts)
+        for ticker, rows in parts.items():
+            own = slice(*firsts.searchsorted([rows.start, rows.stop]))
+            markets[ticker]._add_summed(trades[rows], starts[rows], sums[own])
+
+    def _add_summed(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
         self._sums.append(sums)
+        self._made = None
         if self.conventions.aggregate_ns:
             self._add_closing_trades(trades, starts, sums)
         if self.conventions.omits_blocks:
@@ -41,7 +58,9 @@ class PeriodSums:
 
     def bars(self) -> dict[int, Bar]:
         """Return the bars by their start, ascending."""
-        return self._bars(self._sums)
+        if self._made is None:
+            self._made = self._bars(self._sums)
+        return self._made
 
     def details(self) -> TradeDetails:
         """Return the details of closing and block trades that the comparison with candles needs."""
@@ -56,6 +75,9 @@ class PeriodSums:
             self._closing.setdefault(start_ns, []).append(ClosingTrade(**row))
 
     def _add_non_block_trades(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
+        if trades["is_block"].null_count == len(trades):
+            self._sums_without_blocks.append(sums)
+            return
         is_block = trades["is_block"].fill_null(fill_value=False).to_numpy()
         self._block_starts.update(starts[is_block].tolist())
         if not is_block.any():
