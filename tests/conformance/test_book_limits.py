@@ -3,6 +3,7 @@
 import json
 import threading
 from decimal import Decimal
+from functools import partial
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -15,6 +16,7 @@ from relay.model.kinds.registry import BOOK, QUOTE
 from relay.model.ranges import Range
 from relay.tables.catalog import open_catalog
 from relay.tables.commits import manifests
+from relay.tables.iceberg import data_files
 from relay.tables.port import FeedRange
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import open_tables
@@ -194,6 +196,19 @@ def test_a_list_reads_rows_only_for_quotes_and_then_once(tmp_path, monkeypatch):
     assert lake.inventory("*")[0].missing == QUOTED.missing
     monkeypatch.setattr(SeriesSnapshot, "page", None)
     assert lake.inventory("*")[0].missing == QUOTED.missing
+
+
+def test_maintenance_finds_that_time_once_in_files_whose_writer_did_not_note_it(tmp_path, monkeypatch):
+    tables = lake_in(tmp_path)
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(data_files, "file_uncertain_ranges", lambda _: {})
+        store(tables, BOOK, [LEFT])
+    lake = open_tables(tables)
+    assert lake.inventory("*")[0].missing == []
+    tidy = partial(tidy_manifests, open_catalog(tables), "books", closed_before_ns=0, stopping=threading.Event())
+    assert tidy()
+    assert lake.inventory("*")[0].missing == LEFT.missing
+    assert not tidy()
 
 
 def test_unchecked_files_give_the_same_answer_before_and_after_maintenance(tmp_path, monkeypatch):

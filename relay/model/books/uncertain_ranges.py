@@ -49,7 +49,10 @@ WHOLE = "|whole"
 number and time (see :func:`may_begin_run`).
 """
 OUTSIDE = "|outside"
-"""Key suffix for the time in which a best level lies outside the known price range."""
+"""Key suffix for the time in which a best level lies outside the known price range.
+
+By itself it is a key without ranges, which says that a file has been searched for such time.
+"""
 MAYBE_OUTSIDE = "|maybe-outside"
 """Key suffix for time at a file's ends in which only other files show if a best level is outside the known range."""
 _FRESH_MICROSECONDS = 500_000

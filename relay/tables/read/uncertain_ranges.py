@@ -23,13 +23,13 @@ from relay.model.evidence import REACH_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, union
 from relay.model.scaled import INT64_MAX
-from relay.tables.commits.manifests import name_of_path, uncertain_bounds_in
+from relay.tables.commits.manifests import name_of_path, uncertain_bounds_in, uncertain_ranges_in
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.read.series_index import IndexedFile, files_of, manifest_may_overlap
 
-__all__ = ["UncertainRanges", "uncertain_ranges_near", "unchecked_files"]
+__all__ = ["UncertainRanges", "uncertain_ranges_near", "unchecked_files", "unsearched_files"]
 
 _NOTES_BYTES_MAX = 32 << 20
 _KEY_BYTES = 400
@@ -121,6 +121,14 @@ def unchecked_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     if names is None:
         return files_of(table, manifest)
     return [file for file in files_of(table, manifest) if name_of_path(file.path) in names] if names else []
+
+
+def unsearched_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
+    """Return a manifest's files that are unchecked, or were checked by a release that may not have noted the time
+    without a best level.
+    """
+    note = uncertain_ranges_in(manifest, table.io) or {}
+    return [file for file in files_of(table, manifest) if OUTSIDE not in (note.get(name_of_path(file.path)) or {})]
 
 
 class _ManifestRanges(NamedTuple):

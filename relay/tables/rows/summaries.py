@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from pyiceberg.manifest import DataFile
 
 from relay.model import sources
+from relay.model.books.uncertain_ranges import OUTSIDE
 from relay.model.books.validity import shows_loss
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import KINDS
@@ -83,7 +84,7 @@ def file_uncertain_ranges(rows: pa.Table) -> FileUncertainRanges | None:
     if kind is None or kind.rule.rebuilding is None:
         return None
     try:
-        return kind.rule.rebuilding.doubts(rows)
+        return kind.rule.rebuilding.doubts(rows) | {OUTSIDE: []}
     except ValueError:
         # Store invalid rows as unchecked, because an error would stop the sink for all tickers.
         return None

@@ -46,7 +46,7 @@ def compute_uncertain_ranges(
         except (DamagedFileError, FileNotFoundError) as error:
             _LOG.error("file_not_checked file=%s error=%s", task.file.file_path, str(error)[:500])
             continue
-        found[name] = {}
+        found[name] = {OUTSIDE: []}
         for row in summary.select(["ticker", "min_ns", "max_ns"]).to_pylist():
             # Widen the range by an instant on each side, because the time between two files can be missing too.
             held[row["ticker"]].append((name, Range(max(0, row["min_ns"] - 1), row["max_ns"] + 2)))

@@ -19,12 +19,21 @@ from pyiceberg.expressions.parser import parse
 from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
+from relay.model.books.uncertain_ranges import OUTSIDE
 from relay.model.kinds.registry import KINDS
 from relay.model.periods import DAY_NS, HOUR_NS
 from relay.tables.catalog import DamagedTableError, open_table, storage_errors
 from relay.tables.commits.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import file_rows
-from relay.tables.commits.manifests import WindowScheme, file_name, live_file_count, named, summaries_in, totals_in
+from relay.tables.commits.manifests import (
+    WindowScheme,
+    file_name,
+    live_file_count,
+    named,
+    summaries_in,
+    totals_in,
+    uncertain_ranges_in,
+)
 from relay.tables.commits.scan_cache import files_in, head_manifests
 from relay.tables.commits.transaction import commit
 from relay.tables.commits.windows import ManifestWindow, windows_of
@@ -33,7 +42,7 @@ from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.parallel import prefetch
 from relay.tables.offsets import latest_offset_properties
 from relay.tables.read.summary_reads import SummaryQuery, read_summaries, summary_of
-from relay.tables.read.uncertain_ranges import unchecked_files
+from relay.tables.read.uncertain_ranges import unsearched_files
 from relay.tables.rows.coverage import MERGED_JOB
 from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
 from relay.tables.rows.summaries import NO_RUN, SUMMARY_COLUMNS, incremental_kind_for_columns, summary_input_columns
@@ -248,7 +257,7 @@ class _ManifestTidier:
         if self._rows_left <= 0:
             return True
         paths = set()
-        for file in sorted(unchecked_files(table, manifest), reverse=True):
+        for file in sorted(unsearched_files(table, manifest), reverse=True):
             if self._rows_left > 0:
                 paths.add(file.path)
                 self._rows_left -= file.rows
@@ -256,6 +265,11 @@ class _ManifestTidier:
             return False
         tasks = [task for task in files_in(table, [manifest]) if task.file.file_path in paths]
         if uncertain_ranges := compute_uncertain_ranges(table, kind, tasks, self._stopping):
+            earlier = uncertain_ranges_in(manifest, table.io)
+            for name, found in uncertain_ranges.items():
+                if earlier is not None and (noted := earlier.get(name, {})) is not None:
+                    # The writer's own notes spare readers more rebuilding, so only what they may lack is added.
+                    uncertain_ranges[name] = {key: own for key, own in found.items() if key.endswith(OUTSIDE)} | noted
             self._commit(FileChange(keeps_rows=True, regrouped=[manifest], uncertain_ranges=uncertain_ranges))
         return True
 
