@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from relay.model import sources
 from relay.model.intervals import IntervalSet
-from relay.model.periods import DAY_NS
+from relay.model.periods import DAY_NS, MILLISECOND_NS, SECOND_NS
 from relay.model.ranges import Range, subtract_all, union
 
 if TYPE_CHECKING:
@@ -31,6 +31,7 @@ __all__ = [
     "count_rows_without_id",
     "find_consecutive_runs",
     "has_exchange_ids",
+    "instant_end_ns",
     "joined",
     "proved",
     "source_of",
@@ -166,6 +167,12 @@ def _row_to_span(row: Mapping[str, Any]) -> Span:
     is_witnessed = row["source"] == SpanSource.FEED and origin.endswith(WITNESSED)
     numbers = row["first_number"], row["last_number"]
     return Span(row["start_ns"], row["end_ns"], *numbers, is_witnessed, source_of(row), origin)
+
+
+def instant_end_ns(time_ns: int) -> int:
+    """Return the end of the second or millisecond to which an exchange may have rounded a trade's time down."""
+    step_ns = MILLISECOND_NS if time_ns % SECOND_NS else SECOND_NS
+    return (time_ns // step_ns + 1) * step_ns
 
 
 def has_exchange_ids(run: Run) -> bool:

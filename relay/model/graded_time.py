@@ -54,7 +54,7 @@ class GradedTime:
         """Return the time that has a lower grade than this one, ascending."""
         from relay.model.range_array import RangeArray
 
-        return RangeArray.of(*(self.ranges(one) for one in Grade if one.rank < grade.rank)).united()
+        return RangeArray.of(*(self.ranges(one) for one in Grade if one < grade)).united()
 
     def length_ns(self, grade: Grade) -> int:
         """Return how much time has exactly this grade."""
@@ -114,14 +114,14 @@ class GradeTotals:
 
     @property
     def headline(self) -> str:
-        """The usual grade, and the share of all time that reaches it, rounded down: ``97 % proved``, or empty."""
+        """The usual grade, and the share of the stored time that reaches it, rounded down: ``97 % proved``."""
         if self.usual is Grade.MISSING:
             return ""
-        percent = 100 * self._at_least_ns(self.usual) // self._at_least_ns(Grade.MISSING)
-        return f"{percent or '<1'} % {self.usual}"
+        percent = 100 * self._at_least_ns(self.usual) // self._at_least_ns(Grade.RECEIVED)
+        return f"{percent} % {self.usual}"
 
     def _at_least_ns(self, least: Grade) -> int:
-        return sum(length_ns for grade, length_ns in self.lengths_ns.items() if grade.rank >= least.rank)
+        return sum(length_ns for grade, length_ns in self.lengths_ns.items() if grade >= least)
 
 
 def _percent(share: float) -> str:

@@ -14,7 +14,7 @@ __all__ = ["BOOK_GRADES", "Grade", "parse_grade"]
 
 
 class Grade(StrEnum):
-    """A grade. The members ascend; compare them by :attr:`rank`."""
+    """A grade. A better one is greater, also when it is compared with the name of one."""
 
     MISSING = "missing"
     """There is no evidence, or a second source shows a loss."""
@@ -29,6 +29,18 @@ class Grade(StrEnum):
     def rank(self) -> int:
         """From 0 for missing to 3 for proved."""
         return list(Grade).index(self)
+
+    def __lt__(self, other: str) -> bool:
+        return self.rank < Grade(other).rank
+
+    def __le__(self, other: str) -> bool:
+        return self.rank <= Grade(other).rank
+
+    def __gt__(self, other: str) -> bool:
+        return self.rank > Grade(other).rank
+
+    def __ge__(self, other: str) -> bool:
+        return self.rank >= Grade(other).rank
 
 
 BOOK_GRADES = {BookEvidence.SEQUENCE: Grade.PROVED, BookEvidence.CHECKSUM: Grade.CHECKED}

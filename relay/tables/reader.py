@@ -11,6 +11,7 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.table import Table
 
+from relay.model.candles.comparison import Bar
 from relay.model.kinds.kind import Kind
 from relay.model.market_names import matches_search
 from relay.model.ranges import Range, intersect
@@ -54,6 +55,8 @@ from relay.tables.rows.deleted import deletions
 from relay.tables.rows.imported import import_marks
 from relay.tables.rows.markets import market_of_row
 from relay.tables.rows.merge import BAR_NUMBERS, fetched_mask, latest_tick_bars, paired_bars, series_spans
+from relay.tables.rows.provisional_candles import candles_by_minute
+from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
     COVERAGE_TABLE,
@@ -76,6 +79,8 @@ from relay.tables.verify.files import check_data_files
 from relay.tables.verify.stored import read_verdicts
 
 __all__ = ["LocalTableReader", "open_tables"]
+
+_JOB_FIELDS = tuple(name for name in COVERAGE_COLUMNS.names if name != "provisional_candles")
 
 
 def open_tables(settings: TableSettings) -> LocalTableReader:
@@ -109,6 +114,14 @@ class LocalTableReader(FeedReads, TableReader):
         found = coverage_by_series(rows, Range(since_ns, TIME_NS_MAX))
         return {ticker: coverage for (ticker, _), coverage in found.items()}
 
+    def provisional_candles(self, tickers: Sequence[str], *, since_ns: int) -> dict[str, dict[int, Bar | None]]:
+        """Return some tickers' provisional candles of a minute by their start, also where a bar from trades is kept."""
+        names = "ticker", "fetched_at_ns", "provisional", "provisional_candles"
+        rows = self._coverage_rows(since_filter("covered_to", since_ns), names)
+        rows = rows.filter(pc.field("provisional_candles").is_valid() & pc.field("ticker").isin(tickers))
+        rows = rows.sort_by("ticker")
+        return {ticker: candles_by_minute(rows[own].to_pylist()) for ticker, own in rows_by_ticker(rows)}
+
     def premature_ranges(self, *, settling_seconds: int | None = None) -> Sequence[PrematureRange]:
         return premature_ranges(self._coverage_rows(AlwaysTrue(), PREMATURE_FIELDS), settling_seconds=settling_seconds)
 
@@ -121,7 +134,7 @@ class LocalTableReader(FeedReads, TableReader):
         return unproven_ranges(self._coverage_rows(AlwaysTrue(), UNPROVEN_FIELDS), starts_ns)
 
     def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
-        found = self._coverage_rows(jobs_filter(job_ids), tuple(COVERAGE_COLUMNS.names))
+        found = self._coverage_rows(jobs_filter(job_ids), _JOB_FIELDS)
         return [coverage_row(row) for row in found.to_pylist()]
 
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:

@@ -120,6 +120,7 @@ COVERAGE_COLUMNS = pa.schema(
         pa.field("settling_seconds", pa.int32()),
         pa.field("unknown", _RANGES),
         pa.field("is_bracketed", pa.bool_()),
+        pa.field("provisional_candles", pa.string()),
     ]
 )
 """One row for each batch.

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
+from relay.model.evidence import instant_end_ns
 from relay.model.ranges import Range
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ class StoredSeries:
         span: the time from the first row to the end of the last. If an imported file's book becomes unknown before the
             file ends, the span extends to the file's end.
         size_bytes: an estimate, because a file holds several tickers.
-        covered: the time that is proved to be stored in full; it can reach beyond ``span``.
+        covered: the time that is complete; it can reach beyond ``span``.
         provisional: bars that were fetched within the settling time, and are not covered yet.
         from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
         sources: where the rows came from, by name.
@@ -114,11 +115,14 @@ class StoredSeries:
     def inner(self) -> Range:
         """The part of ``span`` in which the inventory, or an export of the whole series, can report missing time.
 
-        Except for bars, it excludes the timestamps of the first and the last row. Those cannot be proved complete,
+        Except for bars, it excludes the timestamps of the first and the last row. Those cannot be known to be complete,
         because another row may have the same timestamp.
         """
         edge_ns = 0 if self.period_seconds else 1
         start_ns = self.span.start_ns + edge_ns
+        if edge_ns and self.covered and self.covered[0].start_ns == instant_end_ns(self.span.start_ns):
+            # A page of trades is complete only after the whole millisecond or second of its oldest one.
+            start_ns = self.covered[0].start_ns
         return Range(start_ns, max(start_ns, self.span.end_ns - edge_ns))
 
     @property

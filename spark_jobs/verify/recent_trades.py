@@ -19,7 +19,6 @@ from relay.protocol.recordings import CHECK_PERIOD_SECONDS, CHECK_REACH_NS
 from relay.tables.check_results import CheckResult
 from relay.tables.reader import LocalTableReader
 from relay.tables.rows.coverage import SeriesCoverage
-from relay.tables.rows.merge import fetched_mask
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.values import FeedRange
@@ -115,11 +114,15 @@ class RecentTradeCheck:
             return {}
         bars = tables.read_bars_of(list(hulls), CHECK_PERIOD_SECONDS, within=_hull(list(hulls.values())))
         fetched = dict(rows_by_ticker(bars))
+        answers = tables.provisional_candles(list(hulls), since_ns=min(one.start_ns for one in hulls.values()))
         results = {}
         for ticker, hull in hulls.items():
-            own = bars[fetched.get(ticker, slice(0, 0))]
-            candles = StoredCandles(_as_if_settled(own, due[ticker]), due[ticker].delivered)
-            results[ticker] = check_against_candles(sums[ticker], candles, complete[ticker], hull)
+            candles = StoredCandles(bars[fetched.get(ticker, slice(0, 0))], due[ticker].covered)
+            settled_ns = max((one.end_ns for one in candles.covered), default=0)
+            provisional = {at: bar for at, bar in answers.get(ticker, {}).items() if at >= settled_ns}
+            results[ticker] = check_against_candles(
+                sums[ticker], candles, complete[ticker], hull, provisional=provisional
+            )
             self._markets[ticker].count(results[ticker], list(sums[ticker].bars()))
         return results
 
@@ -142,12 +145,12 @@ class RecentTradeCheck:
         if market.agreement.shows_losses(agreements[_exchange_of(ticker)]):
             # The first and the newest minute lack a neighbor, in whose candle the difference might cancel.
             inner = Range(market.settled_ns, coverage.delivered[-1].end_ns - MINUTE_NS)
-            lost = intersect(inner, short_minutes(result))
+            lost = intersect(inner, short_minutes(result, market.agreement))
         market.coverage = coverage
         if coverage.covered:
             market.settled_ns = max(market.settled_ns, coverage.covered[-1].end_ns - MINUTE_NS)
         still_lost = [*subtract_all(market.lost, agreeing), *lost]
-        market.lost = intersect(Range(market.settled_ns, coverage.delivered[-1].end_ns), still_lost)
+        market.lost = intersect(Range(market.settled_ns - MINUTE_NS, coverage.delivered[-1].end_ns), still_lost)
         return Finding(ticker, TICK.name, agreeing, result.differing, lost)
 
 
@@ -170,17 +173,6 @@ def _sum_trades(
 def _steps(whole: Range) -> Iterator[Range]:
     for start_ns in range(whole.start_ns, whole.end_ns, _STEP_NS):
         yield Range(start_ns, min(whole.end_ns, start_ns + _STEP_NS))
-
-
-def _as_if_settled(bars: pa.Table, coverage: SeriesCoverage) -> pa.Table:
-    """Return bars with the provisional candles unflagged, so that they are compared too.
-
-    A provisional candle in covered time keeps its flag, because the settled answer no longer had it.
-    """
-    starts = (bars["start"].cast(pa.int64()).to_numpy() * 1_000).tolist()
-    is_outdated = [bool(intersect(minute_of(at), coverage.covered)) for at in starts]
-    flags = bars["is_provisional"].fill_null(fill_value=False).to_numpy() & is_outdated & fetched_mask(bars).to_numpy()
-    return bars.set_column(bars.schema.get_field_index("is_provisional"), "is_provisional", pa.array(flags, pa.bool_()))
 
 
 def _coverage_within(coverage: SeriesCoverage, within: Range) -> SeriesCoverage:

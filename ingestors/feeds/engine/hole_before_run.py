@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from ingestors.feeds.engine.values import LiveTrade
-from relay.model.evidence import Span
+from relay.model.evidence import Span, instant_end_ns
 from relay.model.periods import MILLISECOND_NS, SECOND_NS, align_down_ns
 
 __all__ = ["HoleBeforeRun", "RecoveredTrades", "time_step_ns", "whole_from_ns"]
@@ -29,8 +29,7 @@ class RecoveredTrades(NamedTuple):
 
 def whole_from_ns(page: Sequence[LiveTrade]) -> int:
     """Return the time from which a page has every trade. Its oldest trade may share a rounded time with absent ones."""
-    step_ns = time_step_ns(page[0])
-    return (page[0].time_ns // step_ns + 1) * step_ns
+    return instant_end_ns(page[0].time_ns)
 
 
 def time_step_ns(trade: LiveTrade) -> int:

@@ -6,7 +6,8 @@ The trades are summed again. The bars job's bars are not used, because they were
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -15,7 +16,7 @@ import pyarrow.compute as pc
 from relay.model.candles.cancelling import find_offsetting_differences
 from relay.model.candles.comparison import Bar, BarPair, TradeDetails, find_mismatches
 from relay.model.periods import MINUTE_NS, align_up_ns
-from relay.model.ranges import Range, common, intersect, subtract, union
+from relay.model.ranges import Range, common, intersect, minute_of, subtract, union
 from relay.model.scaled import plain_text
 from relay.tables.check_results import CheckResult, Difference, MovedVolume
 from relay.tables.port import TableReader
@@ -62,7 +63,12 @@ def read_candles(tables: TableReader, ticker: str, within: Range) -> StoredCandl
 
 
 def check_against_candles(
-    trades: PeriodSums, candles: StoredCandles, proved: Sequence[Range], span: Range
+    trades: PeriodSums,
+    candles: StoredCandles,
+    proved: Sequence[Range],
+    span: Range,
+    *,
+    provisional: Mapping[int, Bar | None] = MappingProxyType({}),
 ) -> CheckResult:
     """Compare each whole minute that has all its trades and a settled candle.
 
@@ -70,14 +76,17 @@ def check_against_candles(
 
     Args:
         proved: the time whose trades are all stored.
+        provisional: by their start, the candles of further minutes to compare, which have not settled.
     """
     rows = candles.rows
     is_settled = pc.and_not(fetched_mask(rows), rows["is_provisional"].fill_null(fill_value=False))
     theirs = index_bars_by_start(rows.filter(is_settled))
     others = [Range(at, at + MINUTE_NS) for at in index_bars_by_start(rows.filter(pc.invert(is_settled)))]
     # Skip the start of each proved range: a missing aggregate trade just before it may have fills inside it.
-    known = (Range(one.start_ns + trades.conventions.aggregate_ns, one.end_ns) for one in proved)
+    known = [Range(one.start_ns + trades.conventions.aggregate_ns, one.end_ns) for one in proved]
     both = [part for one in common(known, candles.covered) for part in subtract(one, others)]
+    both = union([*both, *common(known, map(minute_of, provisional))])
+    theirs |= {at: bar for at, bar in provisional.items() if bar is not None}
     whole = union(filter(None, map(whole_minutes, both)))
     own = whole_minutes(span)
     if not (checked := intersect(own, whole)):

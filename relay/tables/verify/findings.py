@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from relay.model.kinds.registry import QUOTE, TICK
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, minute_of, subtract_all
+from relay.model.ranges import Range, intersect, minute_of, subtract_all
 from relay.model.venues import may_have_local_numbers
 from relay.tables.check_results import CheckResult
 from relay.tables.verify.marks import Finding
@@ -20,6 +20,7 @@ _WITNESSES = {TICK.name: (CANDLES, ARCHIVE), QUOTE.name: ("book",)}
 """The witnesses that would show a lost row. Quotes do not check a book, because they show only its best levels."""
 _AGREED_MIN = 5
 _DIFFERENCES_FEW = 2
+_STEADY_RATIO = 2
 
 
 class Agreement(NamedTuple):
@@ -43,15 +44,22 @@ class Agreement(NamedTuple):
         return is_exchange_usual and self.differed <= max(_DIFFERENCES_FEW, self.agreed)
 
 
-def short_minutes(candles: CheckResult) -> list[Range]:
-    """Return the minutes whose candle has more volume than their trades, unless an adjacent candle has less."""
+def short_minutes(candles: CheckResult, market: Agreement) -> list[Range]:
+    """Return the minutes whose candle has more volume than their trades, unless an adjacent candle may have less.
+
+    An adjacent minute that could not be compared counts as such, unless the market's candles mostly agree.
+    """
     volumes = [one for one in candles.differences if one.what == "volume"]
     is_short = {one.time_ns: Decimal(one.stored) < Decimal(one.witnessed) for one in volumes}
-    return [
-        minute_of(at)
-        for at in is_short
-        if is_short[at] and is_short.get(at - MINUTE_NS, True) and is_short.get(at + MINUTE_NS, True)
-    ]
+    is_steady = market.agreed >= max(_AGREED_MIN, _STEADY_RATIO * market.differed)
+
+    def may_offset(start_ns: int) -> bool:
+        if start_ns in is_short:
+            return not is_short[start_ns]
+        return not is_steady and not intersect(minute_of(start_ns), candles.checked)
+
+    short = (at for at in is_short if is_short[at])
+    return [minute_of(at) for at in short if not may_offset(at - MINUTE_NS) and not may_offset(at + MINUTE_NS)]
 
 
 def findings_of(days: Iterable[VerifiedDay]) -> Iterator[Finding]:
@@ -73,4 +81,4 @@ def _lost_trades(day: VerifiedDay) -> list[Range]:
         return []
     # A whole day of one market says enough about the exchange's candles.
     own = Agreement(candles.agreed_minutes, len({one.time_ns for one in candles.differences}) + candles.unlisted)
-    return short_minutes(candles) if own.shows_losses(own) else []
+    return short_minutes(candles, own) if own.shows_losses(own) else []

@@ -14,10 +14,13 @@ import pyarrow as pa
 
 from relay.model.ranges import from_wire, union
 from relay.model.sources import is_fetched_source
+from relay.model.venues import may_have_local_numbers
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_record
+from relay.protocol.recordings import CHECK_PERIOD_SECONDS
 from relay.protocol.v1 import market_pb2
 from relay.tables.rows.markets import row_of_market
+from relay.tables.rows.provisional_candles import candles_text
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
     OHLC_COLUMNS,
@@ -70,7 +73,8 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> HistoryRows:
             if isinstance(message, market_pb2.OHLCBatch):
                 check_batch(message, record.key, seen_at_us=seen_at_us)
                 rows = _batch_to_bars(message, record)
-                coverage.append(pa.Table.from_pylist([_to_coverage_row(message, record)], schema=COVERAGE_COLUMNS))
+                row = _to_coverage_row(message, record) | {"provisional_candles": _candles_for_checks(message, rows)}
+                coverage.append(pa.Table.from_pylist([row], schema=COVERAGE_COLUMNS))
                 if rows is not None:
                     bars.append(rows)
             elif isinstance(message, market_pb2.OHLC):
@@ -128,6 +132,11 @@ def _fetched_from_column(batch: market_pb2.OHLCBatch, starts_ns: Any) -> pa.Arra
     for span in batch.archived:
         is_archived[(starts_ns >= span.start) & (starts_ns < span.end)] = 1
     return pa.array([batch.source or None, batch.archive or None], pa.string()).take(is_archived)
+
+
+def _candles_for_checks(batch: market_pb2.OHLCBatch, bars: pa.Table | None) -> str | None:
+    is_needed = batch.provisional and batch.period_seconds == CHECK_PERIOD_SECONDS
+    return candles_text(bars) if is_needed and may_have_local_numbers(batch.ticker) else None
 
 
 def _to_coverage_row(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:

@@ -107,7 +107,7 @@ class StoredCalls:
             fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
             with_quote: add the columns ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount`` and
                 ``quote_clock``. They come from the quote strictly before each trade, or else from the book's best
-                levels, and are null where neither quotes nor book are proved complete.
+                levels, and are null where neither quotes nor book are complete.
             markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
             mid_of: another ticker, whose mid price is used for the markouts. The quote is still from the trade's
                 market.

@@ -115,7 +115,8 @@ def _format_percent(parts_per_million: int) -> str:
 
 def _rows(report: Completeness) -> list[tuple[str, str]]:
     ids = "none in the imported files" if report.first is None else f"{report.first} to {report.last}"
-    shares = [("time covered", _format_percent(report.covered_parts_per_million)), ("grades", str(report.grades))]
+    covered = "time covered" if report.least_grade is Grade.RECEIVED else f"at least {report.least_grade}"
+    shares = [(covered, _format_percent(report.covered_parts_per_million)), ("grades", str(report.grades))]
     if report.evidence == "connection":
         return [("evidence", "an unbroken connection"), ("stored", str(report.stored)), *shares]
     return [

@@ -63,7 +63,7 @@ class Recordings:
         return run(flows.remove(self._context, ticker, timeout_s=timeout), timeout)
 
     def completeness(self, recording: Recording, *, timeout: float | None = None) -> dict[str, float | None]:
-        """Return the share of time that is proved to be stored, such as ``{"tick": 1.0, "ohlc:1m": 0.42}``.
+        """Return the share of time that is known to be stored, such as ``{"tick": 1.0, "ohlc:1m": 0.42}``.
 
         Without ``since``, data kinds are judged over the last 24 hours. A share is None while nothing is due.
         """

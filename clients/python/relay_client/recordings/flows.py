@@ -136,7 +136,7 @@ def find(context: ClientContext, *, timeout_s: float | None) -> Flow[list[Record
 
 
 def completeness(context: ClientContext, entry: Recording, *, timeout_s: float | None) -> Flow[dict[str, float | None]]:
-    """Return the share of a recording's time that is proved to be stored, for each kind and period."""
+    """Return the share of a recording's time that is known to be stored, for each kind and period."""
     found = yield from _read_recorded(context, entry, with_grades=False, now_ns=time.time_ns(), timeout_s=timeout_s)
     return {name: _covered_share(*one) for name, one in found.items()}
 

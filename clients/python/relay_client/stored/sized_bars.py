@@ -36,7 +36,7 @@ class TradeBars(Tabular):
     makes it without blocking the loop.
 
     Attributes:
-        missing: the parts of the range whose trades are not proved to be stored in full.
+        missing: the parts of the range whose trades are not known to be stored in full.
     """
 
     ticker: str

@@ -42,7 +42,7 @@ class StoredBatches:
 
     Attributes:
         schema: of every batch: the columns of ``ticks``, ``records`` or ``history``.
-        missing: the parts of the range that were not proved to be stored in full when the call was made.
+        missing: the parts of the range that were not known to be stored in full when the call was made.
         completeness: the full report; None for bars.
         warning: names the time outside the market's life, and that below the ``grade`` asked for.
         ended_at_ns: the end that the exchange has stated, if the range reaches beyond it.

@@ -69,7 +69,7 @@ class Completeness:
         missing_ranges: the rest of the range. Trades may have happened there that the table lacks.
         lost_ranges: ``missing_ranges`` without the time before the first recording, and without the last seconds of a
             range that ends now, which are still on their way to the table.
-        evidence: how completeness is proved. "ids": by the exchange's consecutive trade ids. "connection": by an
+        evidence: how completeness is known. "ids": by the exchange's consecutive trade ids. "connection": by an
             unbroken connection, or by the exchange's recent trades after a reconnect. With "connection", missing time
             is reported, but not the number of missing trades.
         incomplete_ranges: the parts of ``missing_ranges`` in which a book has all its rows, but no known best level.
@@ -141,7 +141,8 @@ class Completeness:
             return ""
         grades = self.grades
         found = " or ".join(one for one in (Grade.RECEIVED, Grade.CHECKED) if common(grades.ranges(one), below))
-        return f"{self.ticker} is stored, but only {found} and not {self.least_grade}, in {describe(below)}"
+        text = f"{self.ticker} is stored, but only {found} and not {self.least_grade}, in {describe(below)}"
+        return f"{text}; docs/verify.md says when a recording reaches each grade"
 
     @property
     def grades(self) -> GradedTime:

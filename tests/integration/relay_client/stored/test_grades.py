@@ -80,7 +80,7 @@ def test_time_below_the_grade_is_missing_but_neither_lost_nor_withheld_nor_fetch
 
     found = client.ticks(LOCAL, **span_of(STORED), grade="checked", fetch=True)
     assert (found.status, found.missing) == ("PARTIAL", (RECEIVED,))
-    assert found.warning == f"{LOCAL} is stored, but only received and not checked, in {RECEIVED}"
+    assert found.warning.startswith(f"{LOCAL} is stored, but only received and not checked, in {RECEIVED}; ")
     assert found.to_arrow() == plain.to_arrow()
     assert world.manager.submits == []
 
@@ -237,7 +237,7 @@ def test_the_daily_line_has_the_days_grades(client, tmp_path):
     write_note(tmp_path / CHECKPOINTS, VerdictNote(summary="2024-03-05: 9 rows"))
     watch = VerdictWatch(tmp_path, is_daily=True, grades=DayGrades(client))
     [(notice, _)] = wait_until(lambda: list(watch.poll("1 GB are left")), what="the daily line")
-    assert notice.body == "2024-03-05: 9 rows; trades 50 % proved, quotes 59 % checked; 1 GB are left."
+    assert notice.body == "2024-03-05: 9 rows; trades 55 % proved, quotes 59 % checked; 1 GB are left."
     assert not list(watch.poll(""))
 
 

@@ -24,6 +24,7 @@ from relay.protocol.stamps import Stamper
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
+from relay_client.stored.tick_flows import completeness_by_ticker
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.sink.tick_writers import TICK_WRITERS
@@ -450,3 +451,16 @@ def test_whatever_happens_each_delivered_trade_is_stored_once_and_no_loss_is_hid
     world.store()
     assert world.stored_ids() == sorted(world.delivered)
     assert world.lost_in_complete_time() == []
+
+
+@pytest.mark.parametrize("snapshot", [1, 50])
+def test_a_recording_that_begins_with_a_snapshot_has_lost_nothing(lake, snapshot):
+    world = World(lake, snapshot=snapshot)
+    world.run(3, per_step=2)
+    world.start()
+    world.run(3, per_step=2)
+    world.store()
+    [series] = lake.tables.inventory(TICKER, kind="tick")
+    within = Range(0, world.now_ns)
+    report = completeness_by_ticker(lake.tables, TICK, [TICKER], within, now_ns=world.now_ns)[TICKER]
+    assert (series.missing, report.lost_ranges, report.is_lossless) == ([], (), True)

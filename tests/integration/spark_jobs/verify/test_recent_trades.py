@@ -16,8 +16,10 @@ from relay.model.ranges import Range, intersect, subtract, to_wire
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
+from relay.tables.verify.findings import Agreement, short_minutes
 from relay.tables.verify.stored import VerdictWriter
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.sink.tick_writers import TICK_WRITERS
@@ -28,6 +30,7 @@ from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
 
 SETTLING_MINUTES = 10
+PRICES = dict.fromkeys(("open", "high", "low", "close"), 100)
 
 
 class Recording(World):
@@ -41,6 +44,7 @@ class Recording(World):
         self.checks = RecentChecks(lake.settings.tables(), Counters(), now_ns=0)
         self.first_ns = -(-self.now_ns // MINUTE_NS) * MINUTE_NS
         self.covered = 0
+        self.made = 0
         self.extra = lambda _: 0
         self.start()
         self.run_until(0)
@@ -62,6 +66,7 @@ class Recording(World):
     def fetch_candles(self):
         now = (self.now_ns - self.first_ns) // MINUTE_NS
         settled = max(self.covered, now - SETTLING_MINUTES)
+        self._log_bars_from_trades(now)
         for name, start, end in (("covered", self.covered, settled), ("provisional", settled, now)):
             if start < end:
                 self._log_candles(name, start, end)
@@ -89,6 +94,17 @@ class Recording(World):
         [series] = self.lake.tables.inventory(TICKER, kind="tick", with_grades=True)
         return intersect(self.minutes(start, end), series.grades.ranges(grade))
 
+    def _log_bars_from_trades(self, end):
+        """The bars job makes these of every feed, and the table prefers them to provisional candles."""
+        for minute in range(self.made, end):
+            own = self.minutes(minute, minute + 1)
+            trades = [one for one in self.trades if one.native_id in self.delivered]
+            volume = sum(own.start_ns <= one.time_ns < own.end_ns for one in trades)
+            bar = market_pb2.OHLC(ticker=TICKER, period_seconds=60, timestamp=own.start_ns, source="TICKS", **PRICES)
+            bar.MergeFrom(market_pb2.OHLC(volume=str(volume), is_final=True, stamp={"published_at": own.end_ns}))
+            self.lake.log.append(HISTORY_TOPIC, key=TICKER.encode(), value=encode_record(bar))
+        self.made = end
+
     def _log_candles(self, name, start, end):
         span = self.minutes(start, end)
         batch = market_pb2.OHLCBatch(ticker=TICKER, period_seconds=60, job_id=str(uuid.uuid4()), is_last=True)
@@ -98,8 +114,7 @@ class Recording(World):
         for minute in range(start, end):
             own = self.minutes(minute, minute + 1)
             volume = sum(own.start_ns <= one.time_ns < own.end_ns for one in self.trades) + self.extra(minute)
-            prices = dict.fromkeys(("open", "high", "low", "close"), 100)
-            batch.rows.add(timestamp=own.start_ns, volume=str(volume), is_final=True, **prices)
+            batch.rows.add(timestamp=own.start_ns, volume=str(volume), is_final=True, **PRICES)
         self.lake.log.append(HISTORY_TOPIC, key=TICKER.encode(), value=encode_record(batch))
 
 
@@ -128,6 +143,7 @@ def test_sound_trades_are_checked_once_their_candles_have_settled(world):
 def test_lost_trades_are_missing_until_a_fetch_has_them_while_the_feed_goes_on(world):
     world.lose_trades_in(7)
     world.check_at(10)
+    assert set(world.lake.tables.read_bars(TICKER, 60, within=world.minutes(0, 10))["source"].to_pylist()) == {"TICKS"}
     assert (world.missing(), world.lost_in_complete_time()) == ([world.minutes(7, 8)], [])
     world.fetch_trades(world.minutes(7, 8))
     for minute in (15, 20):
@@ -182,6 +198,13 @@ def test_a_convention_of_the_candles_leaves_time_received(world, extra, differin
         assert world.missing() == []
     unchecked = [world.minutes(one, one + 1) for one in differing]
     assert world.graded(Grade.CHECKED, 0, 10) == subtract(world.minutes(0, 10), unchecked)
+
+
+def test_a_first_minute_without_a_neighbor_is_lost_only_in_a_market_whose_candles_mostly_agree():
+    minute = Range(0, MINUTE_NS)
+    result = CheckResult("candles", (Range(0, 5 * MINUTE_NS),), (Difference(0, "volume", "3", "4"),))
+    assert short_minutes(result, Agreement(3, 2)) == []
+    assert short_minutes(result, Agreement(9, 1)) == [minute]
 
 
 def test_deleted_time_is_no_longer_checked(world):

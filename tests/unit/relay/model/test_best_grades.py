@@ -76,7 +76,7 @@ def test_the_best_grade_is_that_of_an_unbroken_and_checked_recording(exchange, g
         (999, 0, 1, 0, "99 % proved"),
         (10, 970, 20, 0, "98 % checked"),
         (10, 10, 980, 0, "100 % received"),
-        (1, 0, 0, 999, "<1 % proved"),
+        (1, 0, 0, 999, "100 % proved"),
         (0, 0, 0, 1_000, ""),
         (0, 0, 0, 0, ""),
     ],

@@ -33,6 +33,13 @@ def test_consecutive_ids_prove_their_time_and_the_quiet_time_after_them_is_recei
     assert graded(TICK, "A/B.BINANCE", [Run(1, 7, 9, 50)], [quiet]) == [(10, 50, "proved"), (50, 80, "received")]
 
 
+def test_a_better_grade_is_greater():
+    assert sorted(map(Grade, ["proved", "missing", "checked", "received"])) == list(Grade)
+    assert not Grade.RECEIVED >= "checked"
+    assert "received" <= Grade.CHECKED < Grade.PROVED
+    assert GradedTime.of(ALL, missing=[], proved=[Range(0, 40)]).below("checked") == (Range(40, 100),)
+
+
 def test_no_mark_lowers_proved_time():
     marks = [Span(20, 30, last=LOSS_NUMBER), Span(30, 40, last=CHECKED_NUMBER)]
     assert graded(TICK, "A/B.BINANCE", [Run(1, 7, 9, 50)], marks) == [(10, 50, "proved")]

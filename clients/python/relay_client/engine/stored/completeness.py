@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from relay.model.evidence import LOCAL_NUMBERS, Run, joined
+from relay.model.evidence import LOCAL_NUMBERS, Run, instant_end_ns, joined
 from relay.model.id_series import series_base
 from relay.model.intervals import IntervalSet
 from relay.model.ranges import Range, subtract, union
@@ -91,7 +91,7 @@ def measure_completeness(
     is_counted = first is not None and last is not None and not is_local and series_base(first) == series_base(last)
     lost = list(unproved)
     began_ns = around[0].first_ns if around and not unnumbered else -1
-    if lost and lost[0].start_ns == span.start_ns and lost[0].end_ns <= began_ns + 1:
+    if lost and lost[0].start_ns == span.start_ns and began_ns >= 0 and lost[0].end_ns <= instant_end_ns(began_ns):
         del lost[0]
     # Missing time just before the present is not lost; it may not have been stored yet.
     if lost and lost[-1].end_ns == span.end_ns and lost[-1].start_ns >= now_ns - _STORAGE_LAG_NS:
