@@ -223,7 +223,8 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
     if lost := [Range(span.start_ns, span.end_ns) for span in spans if span.last == LOSS_NUMBER]:
         # The exchange's ids, a fetch and a file outweigh the mark of a loss.
         counted = [Range(run.first_ns + 1, run.last_ns) for run in runs if has_exchange_ids(run)]
-        found = subtract_all(found, subtract_all(lost, [*counted, *whole]))
+        fetched = [Range(span.start_ns, span.end_ns) for span in spans if span.source == sources.API]
+        found = subtract_all(found, subtract_all(lost, [*counted, *fetched, *whole]))
     # A jump between local numbers does not refute the span of a fetch or a file.
     return union([*found, *whole]) if is_local else found
 

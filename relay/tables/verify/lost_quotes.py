@@ -43,6 +43,8 @@ _UPDATE = np.dtype([(name, np.int64) for name in _KEY_COLUMNS[1:]])
 _GAP_MIN_NS = SECOND_NS
 """Sound quotes are often silent through a shorter gap of the book."""
 _GAPS_MAX = 100
+_UPDATE_SPAN_NS = SECOND_NS // 4
+"""How long before its time an update's changes may have happened."""
 _WAITING_MAX = 20_000
 """The most quotes of a market that wait for its book's updates."""
 
@@ -189,22 +191,43 @@ class LostQuoteFinder:
         if key == "time_ns":
             places = _lasting(places, wrong["time_ns"][~is_open], quotes["time_ns"])
         agreeing, lost = _judge(quotes[: reached + 1], places, runs, key)
+        if lost is None:
+            return ComparedQuotes([], silent)
+        if key == "sequence" and is_update.any():
+            lost += _time_before_delays(quotes, places, wrong["time_ns"][~is_open], rows[is_update])
         return ComparedQuotes(agreeing, [*lost, *silent])
 
 
-def _judge(quotes: Any, contradicted: Any, runs: Any, key: str) -> ComparedQuotes:
-    """Judge the time from each quote to the next, given the places of the contradicted ones and the book's runs."""
+def _time_before_delays(quotes: Any, places: Any, times_ns: Any, updates: Any) -> list[Range]:
+    """Return when quotes were lost among others that were read late, as after a pause, and have only that time.
+
+    Args:
+        places, times_ns: the contradicted quotes, and the exchange's time of the update that contradicts each.
+    """
+    lost_ns = times_ns + (updates["received_ns"] - updates["time_ns"]).min()
+    read_ns = quotes["time_ns"][places]
+    is_late = (read_ns == quotes["received_ns"][places]) & (lost_ns < read_ns)
+    is_late &= quotes["number"][places + 1] == quotes["number"][places] + 1
+    return list(RangeArray(lost_ns - _UPDATE_SPAN_NS, read_ns + 1)[is_late].united())
+
+
+def _judge(quotes: Any, contradicted: Any, runs: Any, key: str) -> tuple[list[Range], list[Range] | None]:
+    """Judge the time from each quote to the next, given the places of the contradicted ones and the book's runs.
+
+    Returns:
+        The agreeing time, and the lost time, which is None if too many quotes are contradicted.
+    """
     is_consecutive = np.diff(quotes["number"]) == 1
     is_lost = is_consecutive & (np.bincount(contradicted, minlength=len(is_consecutive)) > 0)
     if is_lost.sum() > max(_USUAL_LOSSES_MAX, _USUAL_SHARE_MAX * len(quotes)):
-        return ComparedQuotes([], [])
+        return [], None
     has_book = np.zeros(len(is_consecutive), bool)
     for first, last in runs[key]:
         has_book |= (quotes[key][:-1] >= first) & (quotes[key][1:] <= last)
     starts = quotes["time_ns"][:-1]
     ends = quotes["time_ns"][1:]
     agreeing = RangeArray(starts, ends)[is_consecutive & has_book & ~is_lost]
-    return ComparedQuotes(list(agreeing.united()), list(RangeArray(starts + 1, ends)[is_lost].united()))
+    return list(agreeing.united()), list(RangeArray(starts + 1, ends)[is_lost].united())
 
 
 def _contradicts(levels: _Levels, quotes: Any, places: Any, side: str) -> Any:

@@ -29,7 +29,7 @@ def at(step):
     return MIDNIGHT + step * STEP_NS
 
 
-def recorded(tmp_path, sent, *, without_book=(), reason="the connection has ended"):
+def recorded(tmp_path, sent, *, pause=None, without_book=(), reason="the connection has ended"):
     """Return tables in which each market's best bid has changed at every step, and `sent` chooses the quotes."""
     lake = ArchiveLake(tmp_path)
     for ticker, is_sent in sent.items():
@@ -37,6 +37,8 @@ def recorded(tmp_path, sent, *, without_book=(), reason="the connection has ende
         for number, step in enumerate(quotes, MIDNIGHT // 1_000):
             levels = {"bid_price": 99, "bid_amount": 1 + step, "ask_price": 101, "ask_amount": 5}
             times = {"timestamp": at(step), "received_at": at(step) + 9}
+            if pause is not None:
+                times = dict.fromkeys(times, at(pause.stop if step in pause else step))
             quote = Quote(ticker=ticker, number=number, sequence=1 + step, **times, **levels)
             lake.log.append(QUOTE.log_topic, key=ticker.encode(), value=encode_record(quote))
         for step in range(STEPS):
@@ -48,7 +50,7 @@ def recorded(tmp_path, sent, *, without_book=(), reason="the connection has ende
                 continue
             update = BookUpdate(ticker=ticker, number=MIDNIGHT // 1_000 + step, timestamp=at(step), sequence=1 + step)
             update.kind = BookUpdate.DELTA if step and step - 1 not in without_book else BookUpdate.SNAPSHOT
-            update.received_at = at(step) + 9
+            update.received_at = at(pause.stop if step in (pause or ()) else step) + 9
             update.bid_prices.append(99)
             update.bid_amounts.append(1 + step)
             lake.log.append(BOOK.log_topic, key=ticker.encode(), value=encode_record(update))
@@ -110,6 +112,13 @@ def test_quotes_that_were_silent_while_the_book_lost_updates_are_missing(tmp_pat
         "ALL/USDT.BITGET": [Range(at(379) + 1, at(440))],
         "BOOK/USDT.BINANCE": [],
     }
+
+
+def test_a_quote_that_was_lost_in_a_pause_is_missing_at_its_own_time(tmp_path):
+    ticker = "ABC/USDT.BINANCE"
+    lake = recorded(tmp_path, {ticker: lambda step: step != 305}, pause=range(300, 320))
+    [missing] = lake.missing(ticker, "quote", RECORDED)
+    assert at(300) < missing.start_ns < at(305) < missing.end_ns <= at(321)
 
 
 def checked(lake, ticker):

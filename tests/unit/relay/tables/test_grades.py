@@ -47,6 +47,14 @@ def test_no_mark_lowers_proved_time():
     assert graded(TICK, "A/B.GATE", [counted], marks) == [(10, 50, "proved")]
 
 
+def test_no_mark_lowers_the_time_that_a_page_has_proved_before_a_run():
+    spans = [Span(5, 10, first=LOCAL, source="api"), Span(0, 60, last=LOSS_NUMBER)]
+    assert graded(TICK, "A/B.BITGET", [Run(LOCAL, LOCAL + 9, 9, 90)], spans) == [
+        (5, 10, "proved"),
+        (60, 90, "received"),
+    ]
+
+
 def test_local_numbers_are_received_until_a_mark_or_a_page_says_more():
     spans = [Span(0, 30, last=CHECKED_NUMBER), Span(40, 60, last=LOSS_NUMBER), Span(50, 70, source="api")]
     assert graded(TICK, "A/B.BITGET", [Run(LOCAL, LOCAL + 9, 9, 90)], spans) == [

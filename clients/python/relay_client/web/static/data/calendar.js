@@ -141,7 +141,7 @@ export class Calendar {
     const verdict = this.#verdicts.markOf(series, name);
     const grades = this.#grades.get(cellKey(series, name));
     const band = grades && gradeBand(grades);
-    const notes = [`${complete}% complete`, hole && `some is ${STATES[hole]}`, verdict?.words, band && `grades: ${grades.text}`].filter(Boolean);
+    const notes = [`${complete}% complete`, hole && `some is ${STATES[hole]}`, verdict?.words, grades?.text && `grades: ${grades.text}`].filter(Boolean);
     const title = `${series.ticker} ${nameOf(choiceOf(series))}, ${when}: ${notes.join("; ")}`;
     const marks = [...(band ? [band] : []), ...(verdict ? [verdict.mark] : [])];
     const attributes = { title, "aria-label": title, tabindex: "-1" };
