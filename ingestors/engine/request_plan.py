@@ -6,6 +6,7 @@ priority is next, and of that the oldest request.
 
 from __future__ import annotations
 
+import math
 from collections import Counter, deque
 from dataclasses import dataclass, field
 from enum import Enum
@@ -29,7 +30,7 @@ class Need(Enum):
     FETCH = "fetch"
     """The answer will still be there later: history, gap fills, market lists."""
     SPARE = "spare"
-    """An optional request: a standby's snapshot, a deeper snapshot of a quiet book, or the candles of a check."""
+    """An optional request: a standby's snapshot, or a deeper snapshot of a quiet book."""
 
 
 _SHARES = {Need.FEED: 10, Need.WITNESS: 4, Need.POLL: 6, Need.FETCH: 2, Need.SPARE: 1}
@@ -40,8 +41,11 @@ _RECURRING = (Need.WITNESS, Need.POLL)
 _RECURRING_BURST_NS = SECOND_NS
 _SPARE_SHARE = 6
 """Limits how long optional requests yield to other processes, so that they still get 1/N of the rate budget."""
-_PASSES_MAX = dict.fromkeys(FetchPriority, 8) | {FetchPriority.REQUEST: 2}
-"""How many requests of higher priorities may go before one of each priority gets its turn."""
+_PASSES_MAX = dict.fromkeys(FetchPriority, 8) | {FetchPriority.REQUEST: 2, FetchPriority.CHECK: math.inf}
+"""How many requests of higher priorities may go before one of each priority gets its turn.
+
+A check waits until no other fetch does.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -186,7 +190,7 @@ class RequestScheduler:
     def _pacing_wait_ns(self, first: WaitingRequest, now_ns: int) -> int:
         """Return a class's remaining pacing delay, which applies even if no other class waits."""
         queue = self._queues[first.need]
-        if first.need is not Need.SPARE:
+        if first.need is not Need.SPARE and first.priority is not FetchPriority.CHECK:
             return max(0, queue.paced_until_ns - now_ns)
         wait_max_ns = _SPARE_SHARE * first.weight * MINUTE_NS // self._budget.usable_per_minute
         return max(

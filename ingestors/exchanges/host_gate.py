@@ -74,8 +74,7 @@ class HostGate:
             ExchangeError: BANNED, without a request, for as long as a ban lasts.
         """
         activity = current_activity()
-        need = Need.SPARE if activity.priority is FetchPriority.CHECK else _NEED.get()
-        ticket = self.plan.add(need, weight, self._clock.monotonic_ns(), activity.priority)
+        ticket = self.plan.add(_NEED.get(), weight, self._clock.monotonic_ns(), activity.priority)
         try:
             if (wait_ns := self._wait_ns(ticket)) != 0:
                 self._counters.add(f"{self._name}.waits")

@@ -60,7 +60,7 @@ async def test_a_backfill_yields_first_to_a_feed_and_then_to_a_caller():
 @virtually(0.05)
 async def test_no_priority_starves_and_a_cancelled_fetch_sends_nothing_more():
     host = Host()
-    fetches = {priority.name: host.fetch(priority.name) for priority in FetchPriority}
+    fetches = {priority.name: host.fetch(priority.name) for priority in FetchPriority if priority.name != "CHECK"}
     await elapse(300.5)
     counts = [Counter(host.sent)[name] for name in fetches]
     assert counts == sorted(counts, reverse=True)
@@ -70,6 +70,18 @@ async def test_no_priority_starves_and_a_cancelled_fetch_sends_nothing_more():
     host.sent.clear()
     await elapse(5)
     assert host.sent == ["BACKFILL"] * 5
+
+
+@virtually(0.05)
+async def test_a_check_sends_nothing_while_another_fetch_waits_and_goes_on_afterwards():
+    host = Host()
+    backfill = host.fetch("BACKFILL", 100)
+    await elapse(0.5)
+    check = host.fetch("CHECK", 3)
+    await elapse(10)
+    assert host.activities["CHECK"].waits_for == "the rate limit of OKX, behind back-fills"
+    await asyncio.gather(backfill, check)
+    assert host.sent == ["BACKFILL"] * 100 + ["CHECK"] * 3
 
 
 def test_fetches_that_need_one_file_at_the_same_time_download_it_once(tmp_path):
