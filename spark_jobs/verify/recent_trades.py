@@ -8,12 +8,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.model.candles.conventions import conventions_of
 from relay.model.contracts import is_contract
+from relay.model.evidence import LOSS_NUMBER, SpanSource
 from relay.model.kinds.registry import TICK
 from relay.model.periods import MINUTE_NS, align_down_ns
-from relay.model.ranges import Range, common, intersect, minute_of, subtract_all, union
+from relay.model.ranges import Range, common, intersect, minute_of, subtract_all
 from relay.model.venues import may_have_local_numbers
 from relay.protocol.recordings import CHECK_PERIOD_SECONDS, CHECK_REACH_NS
 from relay.tables.check_results import CheckResult
@@ -43,13 +45,11 @@ class _Market:
         settled_ns: the time before it has been compared with settled candles.
         coverage: its candles' coverage at the last comparison.
         has_agreed: by the start of each minute with trades.
-        lost: the minutes from ``settled_ns`` on that this check has made missing. The settled candle may revoke that.
     """
 
     settled_ns: int
     coverage: SeriesCoverage = field(default_factory=SeriesCoverage)
     has_agreed: dict[int, bool] = field(default_factory=dict)
-    lost: Sequence[Range] = ()
 
     @property
     def agreement(self) -> Agreement:
@@ -101,11 +101,7 @@ class RecentTradeCheck:
     ) -> dict[str, CheckResult]:
         asked = [FeedRange(ticker, TICK.name, _hull(coverage.delivered)) for ticker, coverage in due.items()]
         # The complete time is read first, so that the trades which are read afterwards include all of it.
-        complete = {
-            one.ticker: union([*own, *self._markets[one.ticker].lost])
-            for one, own in zip(asked, tables.proved_of(asked), strict=True)
-        }
-        complete = {ticker: own for ticker, own in complete.items() if own}
+        complete = _complete_or_short_time(tables, asked)
         if not complete:
             return {}
         hulls = {ticker: _hull(own) for ticker, own in complete.items()}
@@ -149,9 +145,19 @@ class RecentTradeCheck:
         market.coverage = coverage
         if coverage.covered:
             market.settled_ns = max(market.settled_ns, coverage.covered[-1].end_ns - MINUTE_NS)
-        still_lost = [*subtract_all(market.lost, agreeing), *lost]
-        market.lost = intersect(Range(market.settled_ns - MINUTE_NS, coverage.delivered[-1].end_ns), still_lost)
         return Finding(ticker, TICK.name, agreeing, result.differing, lost)
+
+
+def _complete_or_short_time(tables: LocalTableReader, asked: Sequence[FeedRange]) -> dict[str, list[Range]]:
+    """Return the complete time, and that which a candle has made missing, since the settled one may revoke that."""
+    if not asked:
+        return {}
+    found = {one.ticker: list(own) for one, own in zip(asked, tables.proved_of(asked), strict=True)}
+    spans = tables.read_spans_of(TICK, list(found), within=_hull([one.within for one in asked]))
+    is_loss = (pc.field("source") == str(SpanSource.CHECK)) & (pc.field("last_number") == LOSS_NUMBER)
+    for mark in spans.filter(is_loss).to_pylist():
+        found[mark["ticker"]].append(Range(mark["start_ns"], mark["end_ns"]))
+    return {one.ticker: own for one in asked if (own := intersect(one.within, found[one.ticker]))}
 
 
 def _sum_trades(

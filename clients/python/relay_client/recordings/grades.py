@@ -16,6 +16,7 @@ __all__ = ["RecordingQuality", "late_checks_notice"]
 
 _CHECK_DUE_MINUTES = 30
 """Candles settle, are fetched and are compared within about 20 minutes."""
+_JUDGED_MIN_NS = 5 * MINUTE_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,8 @@ class RecordingQuality:
 def late_checks_notice(trades: Iterable[StoredSeries], *, added_ns: int, now_ns: int) -> str:
     """Return a notice if recorded trades that only a candle can check are overdue; otherwise an empty text."""
     due_ns = now_ns - _CHECK_DUE_MINUTES * MINUTE_NS
-    if due_ns <= added_ns:
+    # A recording's first minute is not whole, so it can never be checked.
+    if due_ns - added_ns < _JUDGED_MIN_NS:
         return ""
     # The hour shows at once that the checks have stopped, and the day shows a backlog behind the newest checks.
     judged = [Range(max(added_ns, start_ns), due_ns) for start_ns in (due_ns - HOUR_NS, now_ns - DAY_NS)]

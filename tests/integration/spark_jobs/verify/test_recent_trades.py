@@ -171,11 +171,13 @@ def test_pages_that_equal_the_stored_trades_outweigh_the_candle(world):
         assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
 
 
-def test_a_settled_candle_revokes_the_loss_that_a_provisional_one_has_shown(world):
+def test_a_settled_candle_revokes_the_loss_that_a_provisional_one_has_shown_before_a_restart(world):
     world.extra = lambda minute: 5 * (minute == 7)
     world.check_at(10)
     assert world.missing() == [world.minutes(7, 8)]
     world.extra = lambda _: 0
+    world.checks.close()
+    world.checks = RecentChecks(world.lake.settings.tables(), Counters(), now_ns=0)
     for minute in (15, 20):
         world.check_at(minute)
     assert world.graded(Grade.CHECKED, 0, 10) == [world.minutes(0, 10)]
