@@ -39,6 +39,8 @@ nav:
       - docs/ccxt.md
       - docs/web.md
       - docs/tables.md
+      - docs/spark.md
+      - docs/engines.md
   - Server:
       - docs/operations.md
       - docs/server.md

@@ -50,6 +50,7 @@ _LOW_RISK = (
     "tests/integration/relay/tables/backup",
     "tests/integration/relay/tables/iceberg",
     "tests/integration/relay/tables/read/test_wide_rows.py",
+    "tests/integration/relay/tables/test_engines.py",
     "tests/integration/relay/tables/test_other_tools.py",
     "tests/integration/relay/tables/upkeep/test_damaged_files.py",
     # A fault in their subjects gives an error.
