@@ -271,6 +271,9 @@ services:
       RELAY_JOB_CHECKPOINT_FOLDER: /var/lib/relay/history/checkpoints
       RELAY_JOB_JARS_FOLDER: /opt/jars
       RELAY_JOB_STATUS_ADDRESS: 0.0.0.0
+      RELAY_JOB_SPARK_UI_ADDRESS: 0.0.0.0
+      RELAY_JOB_SPARK_UI_PORT: ${SPARK_UI_PORT:-5501}
+      RELAY_JOB_SPARK_UI_WITH_KEYS: ${SPARK_UI_WITH_KEYS:-false}
       RELAY_JOB_SHARED_MEMORY: /run/market-relay
     volumes: ["history:/var/lib/relay/history", *memory]
     networks: [inside]
@@ -287,7 +290,20 @@ services:
     stop_grace_period: 60s
     deploy:
       resources:
-        limits: {cpus: "2", memory: 2G}
+        limits: {cpus: "2", memory: 3G}
+
+  spark-ui:
+    # Publishes the UI that `history` serves, so that the jobs themselves stay on the internal network.
+    <<: *platform
+    entrypoint: [python, -m, relay.supervisor.port_forward, 0.0.0.0, "${SPARK_UI_PORT:-5501}", history]
+    networks: [inside, edge]
+    ports: ["127.0.0.1:${SPARK_UI_PORT:-5501}:${SPARK_UI_PORT:-5501}"]
+    healthcheck:
+      <<: *healthy
+      test: [CMD, bash, -c, "exec 3<>/dev/tcp/127.0.0.1/${SPARK_UI_PORT:-5501}"]
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 64M}
 
   files:
     # Runs before each command. Lets the commands' user write ./files, which stays yours; only root can do that.

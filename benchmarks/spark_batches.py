@@ -25,8 +25,8 @@ from relay.observability import Counters
 from relay.protocol.envelope import decode_record
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.kafka_query import start_query
 from spark_jobs.runtime.notifier import ManagerNotifier
-from spark_jobs.runtime.query import start_query
 from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext
 from tests.support.stored.lake import contents
@@ -76,7 +76,7 @@ class TimedJob:
         world.log.ensure_topics([TopicSpec(self.context.topic(topic), 6, -1) for topic in _OUTPUTS])
         job = STREAMING_JOBS[name](self.context)
         # With a limit of one record, the driver's own consumer never takes a micro-batch.
-        job.spec = replace(job.spec, batch_records_max=1, driver_records_max=0 if cores else 1)
+        job.spec = replace(job.spec, batch_records_max=1, driver_records_max=0 if cores else 1, is_on_tasks=False)
         self._publish, job.publish = job.publish, self._timed_publish  # type: ignore[method-assign]
         self._runner = StreamRunner(job)
         self._runner.restore()

@@ -27,6 +27,7 @@ from spark_jobs.fetch.rows.job import PAST, FetchedRowsJob
 from spark_jobs.maintenance_service import MAINTENANCE, MaintenanceThread
 from spark_jobs.runtime.causes import is_corrupt_batch_error
 from spark_jobs.runtime.checkpoints import lock_checkpoints
+from spark_jobs.runtime.executors import start_workers
 from spark_jobs.runtime.head_start import StartupJobRunner
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.priority import give_way
@@ -35,6 +36,7 @@ from spark_jobs.runtime.session import explain_jvm_crashes, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob
 from spark_jobs.runtime.supervised_query import SupervisedQuery
+from spark_jobs.runtime.ui import open_ui
 from spark_jobs.sink.job import SINKS, SinkJob
 from spark_jobs.triggers.job import TriggersJob
 from spark_jobs.upkeep.log_keeper import LogRetentionThread
@@ -106,11 +108,12 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         head_start = opened.enter_context(closing(_create_startup_runner(settings, contexts)))
         started = time.monotonic()
         with head_start.running():
-            session = open_session(settings, name="market-relay-" + "-".join(names))
-        opened.callback(session.stop)
+            session = _open_session_with_ui(settings, "market-relay-" + "-".join(names), state, opened)
         master = str(session.sparkContext.master)
         is_cluster = not master.startswith("local")
         _LOG.info("session_opened", seconds=round(time.monotonic() - started, 2), master=master)
+        if settings.stores_on_tasks:
+            threading.Thread(target=start_workers, args=(session,), name="start-workers", daemon=True).start()
         queries: list[SupervisedQuery] = []
         for name, context in contexts.items():
             queries.append(create_supervised_query(name, session, replace(context, is_cluster=is_cluster), head_start))
@@ -138,6 +141,21 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
     return int(failed is not None)
 
 
+def _open_session_with_ui(
+    settings: JobSettings, name: str, state: dict[str, object], opened: ExitStack
+) -> SparkSession:
+    """Open the session, and put the link to its UI into the status if there is one."""
+    if (ui := open_ui(settings)) is not None:
+        opened.callback(ui.close)
+        settings = settings.model_copy(update={"spark_properties": ui.spark_properties | settings.spark_properties})
+    session = open_session(settings, name=name)
+    opened.callback(session.stop)
+    if ui is not None and (address := session.sparkContext.uiWebUrl):
+        ui.connect(address)
+        state["spark_ui"] = ui.url
+    return session
+
+
 def _query_names(jobs: Sequence[str]) -> list[str]:
     """Return the streaming queries of some jobs. ``ticks`` has one for each log topic and one for fetched rows."""
     return [name for job in jobs if job != MAINTENANCE for name in ([*SINKS, PAST] if job == "ticks" else [job])]
@@ -146,9 +164,10 @@ def _query_names(jobs: Sequence[str]) -> list[str]:
 def _create_startup_runner(settings: JobSettings, contexts: Mapping[str, JobContext]) -> StartupJobRunner:
     """Return the sinks that run in the driver while Spark starts.
 
-    There are none on a cluster, where sinks need Spark.
+    There are none where every row passes a task.
     """
-    names = [name for name in contexts if name in SINKS] if settings.master.startswith("local") else []
+    is_in_driver = settings.master.startswith("local") and not settings.stores_on_tasks
+    names = [name for name in contexts if name in SINKS] if is_in_driver else []
     sinks = {name: partial(STREAMING_JOBS[name], contexts[name]) for name in names}
     return StartupJobRunner(sinks, interval_s=settings.sink_seconds() * _EARLY_INTERVAL_SHARE)
 

@@ -19,7 +19,7 @@ from relay.errors import SettingsError
 from relay.observability.counters import Counters
 from relay.observability.hosts import host_name, is_loopback
 
-__all__ = ["StatusServer"]
+__all__ = ["BoundedServer", "StatusServer"]
 
 _WRONG_HOST = b'{"error": "expected a loopback Host header; add other names to the setting status_hosts"}'
 _NO_TOKEN = b'{"error": "expected a bearer token with read_servers; make one: relay keys token NAME --monitor"}'
@@ -28,7 +28,7 @@ TickerGauges = Mapping[str, Callable[[], Mapping[str, int]]]
 StatusSource = Callable[[], Mapping[str, object]]
 
 
-class _BoundedServer(ThreadingHTTPServer):
+class BoundedServer(ThreadingHTTPServer):
     """Drops the oldest connection to make room, so slow clients can neither pile up threads nor lock others out."""
 
     request_queue_size = 1024
@@ -139,7 +139,7 @@ class StatusServer:
                 """Requests are not logged."""
 
         try:
-            self._server = _BoundedServer((address, port), Handler)
+            self._server = BoundedServer((address, port), Handler)
         except OSError as error:
             raise SettingsError(f"cannot bind the status endpoint {address}:{port}: {error}") from error
         is_local = is_loopback(str(self._server.server_address[0]))

@@ -90,6 +90,11 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--managers", type=int, metavar="N", help="Run a cluster of N managers; 3 survive the loss of one.")
 @click.option("--ingestors", type=int, metavar="N", help="Run N ingestors, which share the feeds.")
 @click.option("--listen", metavar="ADDRESS", help="Serve clients on this address, such as 0.0.0.0; needs keys.")
+@click.option(
+    "--spark-ui/--no-spark-ui",
+    default=None,
+    help="Serve Spark's UI on 127.0.0.1, without a login.  [default: unless there are keys or the machine is small]",
+)
 @click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the processes.")
 @add_read_options
@@ -137,6 +142,8 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
                 console.print(
                     f"\n[bold]Charts:[/bold] {supervisor.web_url}{_first_view_url_path(settings)}", soft_wrap=True
                 )
+            if line := _spark_ui_line(settings):
+                console.print(line, soft_wrap=True)
             supervisor.archive_classes()
             supervisor.run_until_stopped()
     finally:
@@ -280,6 +287,8 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
         for table in status_tables(parts, shows_all=shows_all):
             table_console().print(table)
         click.echo("\n".join(disk_lines(folder, disk, sizes, growth)))
+        for link in filter(None, (part.get("spark_ui") for part in parts)):
+            click.echo(f"Spark's UI: {link}")
     is_storing = disk is not None and not disk.is_full
     raise SystemExit(0 if is_storing and parts and all(map(is_working, parts)) else 1)
 
@@ -379,6 +388,17 @@ def _first_view_url_path(settings: UpSettings) -> str:
         return ""
     _, _, _, end, _, period = _first_range_arguments(settings)
     return "markets?" + urlencode({"ticker": settings.replay_ticker, "end": end, "period": period})
+
+
+def _spark_ui_line(settings: UpSettings) -> str:
+    """Return the link to Spark's UI, or how to get one where it is off by default."""
+    state = read_state(settings.data_folder.resolve()) or {}
+    jobs = [part for part in state.get("parts", []) if part["name"] == "history"]
+    for part in describe_parts(jobs, status_token(settings)):
+        if "spark_ui" in part:
+            return f"[bold]Spark's UI:[/bold] {part['spark_ui']}"
+    is_off_by_default = settings.spark_ui is None and (settings.keys_path().exists() or settings.sizing().is_small)
+    return "Spark's UI is off; --spark-ui serves it on 127.0.0.1, without a login." if is_off_by_default else ""
 
 
 def _access_lines(settings: UpSettings) -> list[str]:

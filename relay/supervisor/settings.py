@@ -52,6 +52,7 @@ class Ports(BaseModel):
     manager_cluster: int = Field(default=5600, ge=1, le=65_535, description="Raft, with several managers")
     spark_master: int = Field(default=7077, ge=1, le=65_535, description="the Spark master, with spark_workers")
     web: int = Field(default=5500, ge=1, le=65_535, description="the web page")
+    spark_ui: int = Field(default=5501, ge=1, le=65_535, description="Spark's UI")
 
 
 class UpSettings(ApplicationSettings):
@@ -122,6 +123,9 @@ class UpSettings(ApplicationSettings):
     maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
     reader: bool = Field(default=True, description="run a reader; without one, clients open the tables themselves")
     web: bool = Field(default=True, description="serve the web page on 127.0.0.1")
+    spark_ui: bool | None = Field(
+        None, description="serve Spark's UI on 127.0.0.1, without a login; unset: not with keys or on a small machine"
+    )
     notify_urls: SecretStr = Field(SecretStr(""), description="run `relay notify` with these URLs, separated by spaces")
     notify_daily: bool = Field(False, description="also send a line a day on what was stored and verified")
     notify_key: Path | None = Field(None, description="with keys: key file of the user whom it serves; root by default")

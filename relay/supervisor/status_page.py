@@ -37,6 +37,7 @@ __all__ = [
 
 _STATUS_FIELDS = (
     "queries",
+    "spark_ui",
     "tickers",
     "cluster",
     "warnings",

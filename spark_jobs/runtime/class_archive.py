@@ -5,13 +5,16 @@ from __future__ import annotations
 import os
 import tempfile
 import time
+from contextlib import closing
 
 import structlog
 
 from relay.eventlog import SYMBOL_TOPIC
+from spark_jobs.runtime.executors import start_workers
 from spark_jobs.runtime.records import RECORD_COLUMNS
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.runtime.ui import SparkUi
 
 __all__ = ["write_archive"]
 
@@ -25,9 +28,10 @@ def write_archive(settings: JobSettings) -> int:
     started = time.monotonic()
     settings.class_archive.parent.mkdir(parents=True, exist_ok=True)
     draft = settings.class_archive.with_suffix(f".{os.getpid()}")
-    session = open_session(
-        settings.model_copy(update={"class_archive": draft}), name="market-relay-archive", archiving=True
-    )
+    with closing(SparkUi("127.0.0.1", 0)) as ui:
+        own = {"class_archive": draft, "spark_properties": settings.spark_properties | ui.spark_properties}
+    session = open_session(settings.model_copy(update=own), name="market-relay-archive", archiving=True)
+    start_workers(session)
     # Use the catalog, the Kafka source, Arrow and a stream, to load the classes of a start and a first batch.
     session.sql(f"SHOW TABLES IN {settings.catalog_name}.market").collect()
     source = {

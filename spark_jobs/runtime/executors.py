@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import gc
 import pickle
-import shutil
 import sys
-import tempfile
 import zipimport
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
-from functools import cache, partial
+from contextlib import suppress
+from functools import cache
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -21,21 +19,15 @@ from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 
 from relay.errors import RetryableError
-from relay.protocol.codes import ErrorCode
 from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, count_ticks, newest_ms, offset_ranges, unbundle_table
 from spark_jobs.runtime.session import projection_codegen_mode
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encode_shard_state
 
-__all__ = ["ExecutorState", "LocalExecutor", "ShardOutput", "SparkBatch", "run_shard"]
+__all__ = ["ExecutorState", "ShardOutput", "SparkBatch", "run_shard", "start_workers"]
 
 _COLUMNS = ("topic", "partition", "offset", "key", "value", "unix_millis(timestamp) AS time_ms")
 _OUTPUT = "shard long, output binary, state binary"
 _Task = Callable[[int, pa.Table], pa.Table]
-_FREE_BYTES_MIN = 1 << 30
-"""The free disk space needed to pass micro-batches as files.
-
-With less, they could take space that the event log needs.
-"""
 
 
 class _StateBlocks:
@@ -107,14 +99,22 @@ class SparkBatch:
     Args:
         frame: as the Kafka source gives it.
         starts: the job's next offsets by topic and partition.
+        before_rereading: called once it is known that the frame will be read several times.
     """
 
-    def __init__(self, frame: DataFrame, starts: Mapping[str, Mapping[int, int]]) -> None:
+    def __init__(
+        self,
+        frame: DataFrame,
+        starts: Mapping[str, Mapping[int, int]],
+        before_rereading: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._before_rereading = before_rereading
         self.frame = frame.where(f"offset >= {_offset_sql(starts)}").selectExpr(*_COLUMNS)
         self.cores = int(frame.sparkSession.sparkContext.defaultParallelism)
 
     def limit(self, ends: Mapping[str, Mapping[int, int]]) -> None:
         """Leave out the records from these offsets on."""
+        self._before_rereading()
         self.frame = self.frame.where(f"offset < {_offset_sql(ends)}")
 
     def collect(self) -> pa.Table:
@@ -123,6 +123,7 @@ class SparkBatch:
 
     def size_bytes(self) -> int:
         """Return the size of the values. They are added up here, because a sum in Spark needs a shuffle."""
+        self._before_rereading()
         return int(pc.sum(self.frame.selectExpr("length(value)").toArrow()[0]).as_py() or 0)
 
     def run(self, job: StreamJob[Any, Any], parameters: Sequence[Any]) -> list[ShardOutput]:
@@ -188,49 +189,17 @@ class SparkBatch:
         )
 
 
-class LocalExecutor:
-    """Runs a job's step in tasks on this machine, over records that the driver has read (decision 0002).
+def start_workers(session: SparkSession) -> None:
+    """Run an empty task, so that the first micro-batch need not wait for Python's imports and Java's classes."""
 
-    Args:
-        folder: for the files through which the records reach the tasks, bypassing the JVM.
-    """
+    def run(batches):  # type: ignore[no-untyped-def]
+        _tune_worker()
+        yield from batches
 
-    def __init__(self, session: SparkSession, folder: str) -> None:
-        self._session = session
-        self._folder = folder
-
-    @property
-    def has_room(self) -> bool:
-        """Whether the folder can take a micro-batch."""
-        try:
-            return shutil.disk_usage(self._folder).free >= _FREE_BYTES_MIN
-        except OSError:
-            return False
-
-    def run(self, job: StreamJob[Any, Any], parameters: Sequence[Any], records: pa.Table) -> list[ShardOutput]:
-        """Run the step for every shard in one Spark job; return the outputs in shard order.
-
-        Raises:
-            RetryableError: the records cannot be written.
-        """
-        with ExitStack() as files:
-            paths = [self._write_temp_arrow_file(part, files) for part in job.split(records)]
-            shards = list(zip(map(encode_shard_state, job.states), parameters, paths, strict=True))
-            tasks = self._session.sparkContext.parallelize(shards, len(shards))
-            outputs: list[ShardOutput] = tasks.map(partial(_run_on_file, job.step)).collect()
-        return outputs
-
-    def _write_temp_arrow_file(self, records: pa.Table, files: ExitStack) -> str:
-        try:
-            file = files.enter_context(tempfile.NamedTemporaryFile(dir=self._folder, suffix=".arrow"))  # noqa: SIM115
-            # Not reopened by name: ext4 flushes a file that was truncated, and this one need not reach the disk.
-            with pa.ipc.new_file(file, records.schema) as writer:
-                writer.write_table(records)
-            file.flush()
-        except OSError as error:
-            text = f"cannot write a micro-batch to {self._folder}: {error}"
-            raise RetryableError(text, code=ErrorCode.STORAGE) from error
-        return file.name
+    session.sparkContext.setJobDescription("start the Python workers")
+    # A failure that matters is reported by the first micro-batch.
+    with suppress(Py4JError, PySparkException, OSError):
+        session.range(0, 1, 1, 1).mapInArrow(run, "id long").toArrow()
 
 
 def _offset_sql(by_topic: Mapping[str, Mapping[int, int]]) -> str:
@@ -241,13 +210,6 @@ def _offset_sql(by_topic: Mapping[str, Mapping[int, int]]) -> str:
         for topic, offsets in by_topic.items()
     )
     return f"CASE topic {cases} END"
-
-
-def _run_on_file(step: StepFunction[Any, Any], shard: tuple[bytes, object, str]) -> ShardOutput:
-    _tune_worker()
-    state, parameters, path = shard
-    with pa.memory_map(path) as file:
-        return run_shard(step, state, parameters, pa.ipc.open_file(file).read_all())
 
 
 def _blocks_of(states: Sequence[object]) -> _StateBlocks | None:

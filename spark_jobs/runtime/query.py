@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-import json
+import shutil
 import threading
 import time
-from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
 from itertools import count
 from typing import Any
 
 import structlog
+from pyspark import StorageLevel
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
 from relay.errors import RelayError, RetryableError
-from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.checkpoints import new_checkpoint
-from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
-from spark_jobs.runtime.pace import linger_seconds
+from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.kafka_query import start_query
+from spark_jobs.runtime.pace import Schedule, ScheduleChooser, linger_seconds
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.runner import OpenBatch, StreamRunner
-from spark_jobs.runtime.session import projection_codegen_mode
-from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
+from spark_jobs.runtime.stream_job import StreamJob
 from spark_jobs.runtime.topic_reader import LogChangedError
 
-__all__ = ["JobQuery", "start_query"]
+__all__ = ["JobQuery"]
 
 _LOG = structlog.get_logger(__name__)
 _TIMER_S = 0.5
@@ -40,14 +39,6 @@ _AHEAD_SHARE = 4
 The limit exists because Spark reads those records again when a backlog starts.
 """
 _TIMER_FAILED = {"history": "held_bars_not_committed", "bars": "bars_not_given"}
-_KAFKA_OPTIONS = {
-    # The job notices lost records by its own offsets, reports them, and continues.
-    "failOnDataLoss": "false",
-    "kafka.isolation.level": "read_committed",
-    "kafka.max.partition.fetch.bytes": str(16 * 1024 * 1024),
-    # A task that seeks must first wait for its consumer's pending fetch, by default half a second on an idle topic.
-    "kafka.fetch.max.wait.ms": "20",
-}
 
 
 class JobQuery:
@@ -82,21 +73,31 @@ class JobQuery:
         self._due_s = 0.0
         self._started_s = 0.0
         self._lingers_until_s = 0.0
+        self._session = session
+        self._chooser = ScheduleChooser(interval_ms=job.spec.trigger_ms, records_max=job.spec.batch_records_max)
+        self._schedule = Schedule(job.spec.trigger_ms)
+        self._generation = 0
+        """Counts Spark's queries. One that is being replaced may still call back, and is then ignored."""
+        self._in_callback = threading.Lock()
+        self._replacing = threading.Lock()
         with ExitStack() as opened:
             opened.callback(self._runner.close)
             if restored is None:
                 self._runner.restore()
             if is_after_damage:
                 self._runner.process_past_damaged_batch()
-            checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
-            # If checkpoint_folder is a URL, the checkpoint is a temporary folder, in which a crash would leave the
-            # executor's files behind.
-            if not job.context.is_cluster and "://" not in job.context.settings.checkpoint_folder:
-                self._runner.local_executor = LocalExecutor(session, checkpoint)
-            self.query = start_query(session, job.context, job.spec, self._runner.cursors, checkpoint, self._process)
-            opened.callback(self.query.stop)
+            folder = job.context.settings.checkpoint_folder
+            self._checkpoints = opened.enter_context(new_checkpoint(folder, job=self._name))
+            self.query = self._start_query()
+            opened.callback(self._stop_query)
             self._opened = opened.pop_all()
         threading.Thread(target=self._run_timer, name=f"{self._name}-timer", daemon=True).start()
+
+    @property
+    def is_active(self) -> bool:
+        """Whether Spark's query runs. This asks Java."""
+        with self._replacing:
+            return bool(self.query.isActive)
 
     @property
     def progress(self) -> QueryProgress | None:
@@ -121,16 +122,68 @@ class JobQuery:
             pass
         self._opened.close()
 
-    def _process(self, frame: DataFrame, _: int) -> None:
+    def _start_query(self) -> StreamingQuery:
+        return start_query(
+            self._session,
+            self._runner.job.context,
+            self._spec,
+            self._runner.cursors,
+            f"{self._checkpoints}/{self._generation}",
+            partial(self._process, self._generation),
+            schedule=self._schedule if self._spec.is_on_tasks else None,
+        )
+
+    def _stop_query(self) -> None:
+        with self._replacing:
+            self.query.stop()
+
+    def _replace_query_if_schedule_changed(self) -> None:
+        """Continue at the job's cursors in a new query, because Spark cannot change the trigger of a running one."""
+        if self._chooser.wanted(now_s=time.monotonic()) == self._schedule:
+            return
+        with self._in_callback:
+            self._generation += 1
+        with self._replacing:
+            if self._closing.is_set() or self.error is not None:
+                return
+            self.query.stop()
+            shutil.rmtree(f"{self._checkpoints}/{self._generation - 1}", ignore_errors=True)
+            self._schedule = self._chooser.wanted(now_s=time.monotonic())
+            self.query = self._start_query()
+
+    def _process(self, generation: int, frame: DataFrame, _: int) -> None:
         try:
-            self._run_batch(partial(SparkBatch, frame))
-            self._run_batches_in_driver()
+            if self._spec.is_on_tasks:
+                self._run_batch_on_tasks(generation, frame)
+            else:
+                self._run_batch(partial(SparkBatch, frame))
+                self._run_batches_in_driver()
         except Exception as error:  # noqa: BLE001 - whatever it is, the query ends
             self.error = self.error or error
             if not (isinstance(error, RelayError) or self._closing.is_set()):
                 _LOG.exception("micro_batch_failed", job=self._name)
             # Kept short: Spark matches the text against a pattern that overflows its stack on a long traceback.
             raise RetryableError(str(error)[:200]) from None
+
+    def _run_batch_on_tasks(self, generation: int, frame: DataFrame) -> None:
+        """Run Spark's micro-batch and nothing else, so that Spark's progress has its true rows and duration."""
+
+        def keep() -> None:
+            # Spark would otherwise fetch the records from the log for each part, and count them each time.
+            if not frame.is_cached:
+                frame.persist(StorageLevel.DISK_ONLY)
+
+        with self._in_callback:
+            if generation != self._generation:
+                return
+            before = self._runner.records
+            try:
+                self._runner.process(next(self._batch_ids), partial(SparkBatch, frame, before_rereading=keep))
+            finally:
+                if frame.is_cached:
+                    frame.unpersist()
+            records = self._runner.records - before
+            self._chooser.observe(records=records, linger_ms=self._runner.job.linger_ms, now_s=time.monotonic())
 
     def _run_batch(self, open_batch: OpenBatch | None) -> bool:
         interval_s = self._spec.trigger_ms / 1000
@@ -192,6 +245,7 @@ class JobQuery:
                 if self._closing.wait(_TIMER_S):
                     return
                 self._runner.on_timer()
+                self._replace_query_if_schedule_changed()
                 if turn % _CHECK_EVERY == 0:
                     self._check_topic_and_consumer(verifies=turn % _VERIFY_EVERY == 0)
                 if turn == _CHECK_EVERY:
@@ -218,45 +272,9 @@ class JobQuery:
             if verifies:
                 self._runner.verify_periodically()
             is_overdue = time.monotonic() > max(self._due_s, self._lingers_until_s) + _TIMER_S
-            if is_overdue and self._runner.is_behind():
+            if is_overdue and not self._spec.is_on_tasks and self._runner.is_behind():
                 self._is_behind.set()
         except LogChangedError:
             raise
         except RetryableError as error:
             _LOG.debug("log_not_verified", job=self._name, error=str(error))
-
-
-def start_query(
-    session: SparkSession,
-    context: JobContext,
-    spec: StreamSpec,
-    cursors: Mapping[str, LogCursor],
-    checkpoint: str,
-    process: Callable[[DataFrame, int], None],
-) -> StreamingQuery:
-    """Start a query that reads topics from their cursors on and hands each micro-batch to ``process``."""
-    starts = {topic: cursor.offsets for topic, cursor in cursors.items()}
-    records = (
-        session.readStream.format("kafka")
-        .options(**_KAFKA_OPTIONS)
-        .option("kafka.bootstrap.servers", context.settings.log_bootstrap_servers)
-        .options(**context.settings.spark_log_options())
-        .option("subscribe", ",".join(starts))
-        .option("startingOffsets", json.dumps(starts))
-        .option("maxOffsetsPerTrigger", spec.batch_records_max)
-        .load()
-    )
-    if not context.is_cluster:
-        # Merge the log's partitions, because starting a task costs more than processing a hundred records.
-        records = records.coalesce(session.sparkContext.defaultParallelism)
-    writer = (
-        records.writeStream.foreachBatch(process)
-        .queryName(spec.name)
-        # Spark triggers without a pause, so that a backlog is worked off at once. The callback keeps the job's
-        # interval.
-        .trigger(processingTime="0 seconds")
-        .option("checkpointLocation", f"file://{checkpoint}")
-    )
-    # A query runs in a copy of the session as it is at this moment.
-    with projection_codegen_mode(session, are_compiled=False):
-        return writer.start()

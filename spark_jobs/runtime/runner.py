@@ -3,9 +3,8 @@
 ::
 
     restore ─► parameters ─► step ─► publish ─► save, every few seconds
-                          ├─ few records pending: the driver reads to the end of the log and calls the step itself
-                          ├─ a busy sink on one machine: the driver reads as before, and an executor calls the step
-                          └─ a backlog: executors read Spark's micro-batch and call the step by shard
+                          ├─ a sink, or a backlog: tasks read Spark's micro-batch and call the step by shard
+                          └─ few records for bars or triggers: the driver reads the log and calls the step itself
 
 The job's cursors are never behind the start of Spark's micro-batch, and they filter out what the driver has read
 ahead. So the driver does not need to know which offsets Spark has planned (decision 0002).
@@ -29,9 +28,9 @@ from relay.eventlog.access import read_range
 from relay.eventlog.bundles import MEMBERS_MAX
 from relay.eventlog.cursor import LogCursor
 from relay.model.kinds.registry import LOG_TOPICS
-from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
+from spark_jobs.runtime.executors import ShardOutput, SparkBatch
 from spark_jobs.runtime.pace import BatchSizer
-from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, ExecutionPlace, PlacementRules
+from spark_jobs.runtime.placement import BatchInLog, ExecutionPlace, PlacementRules
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.records import NO_RECORDS, count_ticks, newest_ms, offset_ranges, record_tables, unbundle_table
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
@@ -41,7 +40,7 @@ __all__ = ["StreamRunner"]
 
 _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
-_PASS_RECORDS_MIN = 100
+_PASS_RECORDS_MIN = 1_000
 _PASS_RECORDS_MAX = 5_000
 _MEMBERS_A_RECORD = 10
 """A micro-batch holds about this many members of bundles for each record of its limit, at most."""
@@ -58,7 +57,6 @@ class StreamRunner:
         records: how many it has processed, those of the control topic included.
         needs_spark: whether the last micro-batch was too large for the driver to read.
         newest_ms: when the newest record that it has processed was appended to the log; 0 if unknown.
-        local_executor: set once Spark runs, unless it has a cluster.
     """
 
     def __init__(self, job: StreamJob[Any, Any]) -> None:
@@ -76,7 +74,6 @@ class StreamRunner:
         self.records = 0
         self.needs_spark = False
         self.newest_ms = 0
-        self.local_executor: LocalExecutor | None = None
         self._pace = BatchSizer()
         self._is_limited = False
         self._stepped_ms = 0
@@ -316,28 +313,18 @@ class StreamRunner:
         self._place = ExecutionPlace.DRIVER
         if self.job.is_idle and (skipped := self._skip_records_if_idle(batch_id)):
             return skipped
-        local = self.local_executor
-        has_local_task = local is not None and self._spec.followed_ticks_max > 0 and local.has_room
-        intervals = max(1, self.job.linger_ms // self._spec.trigger_ms) if self._spec.trigger_ms else 1
-        rules = PlacementRules(self._spec, self._ticks_a_record, has_local_task, intervals)
+        rules = PlacementRules(self._spec, self._ticks_a_record)
         records = self._read_inputs() if is_in_driver else self._read_if_few(rules)
         if records is not None:
-            return self._step_from_driver(batch_id, records, rules)
+            return self._step_from_driver(batch_id, records)
         self.needs_spark = True
         for reader in self._inputs:
             reader.close()
         return None if open_batch is None else self._step_from_spark(batch_id, open_batch, rules)
 
-    def _step_from_driver(
-        self, batch_id: int, records: pa.Table, rules: PlacementRules
-    ) -> tuple[Sequence[Any], BatchEnd]:
+    def _step_from_driver(self, batch_id: int, records: pa.Table) -> tuple[Sequence[Any], BatchEnd]:
         parameters = self.job.parameters(self._read_control(), 0)
-        ticks = count_ticks(records)
-        self._place = rules.place(BatchInDriver(sum(reader.pending for reader in self._inputs), ticks))
-        if self._place is ExecutionPlace.LOCAL_TASK and self.local_executor is not None:
-            results = self._apply_shard_outputs(self.local_executor.run(self.job, parameters, records))
-        else:
-            results = self._run_in_driver(parameters, records, ticks)
+        results = self._run_in_driver(parameters, records, count_ticks(records))
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
     def _step_from_spark(
@@ -356,9 +343,10 @@ class StreamRunner:
             ranges = offset_ranges(records)
             frame = None
         else:
-            outputs = batch.run(job, job.parameters(control, batch.cores))
+            is_spread = self._place is ExecutionPlace.SPARK_TASKS
+            outputs = batch.run(job, job.parameters(control, batch.cores if is_spread else 0))
             results = self._apply_shard_outputs(outputs)
-            frame = batch.frame
+            frame = batch.frame if is_spread else None
             ranges = [one for output in outputs for one in output.ranges]
         return results, BatchEnd(
             batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame

@@ -52,6 +52,11 @@ _SMALL_HEAP = (
 
 By default, Java fills a third of the heap with short-lived objects, and keeps the memory that a backlog has needed.
 """
+_NOISY_LOGGERS = (
+    "org.apache.spark.sql.execution.streaming.runtime.ProcessingTimeExecutor",
+    "org.apache.spark.sql.execution.streaming.runtime.ResolveWriteToStream",
+)
+"""These warn of each micro-batch that outlasts a polling trigger, and of each query's start. The status has the lag."""
 _LOCAL_EXECUTOR = {"spark.storage.blockManagerHeartbeatTimeoutMs": "3650d"}
 """Disables the executor's heartbeat timeout.
 
@@ -117,7 +122,14 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
         builder = builder.config(key, value)
     session: SparkSession = builder.getOrCreate()
     session.sparkContext.setLogLevel("WARN")
+    _quiet_streaming_warnings(session)
     return session
+
+
+def _quiet_streaming_warnings(session: SparkSession) -> None:
+    log4j = session._jvm.org.apache.logging.log4j  # type: ignore[union-attr]
+    for name in _NOISY_LOGGERS:
+        log4j.core.config.Configurator.setLevel(name, log4j.Level.ERROR)
 
 
 @contextmanager

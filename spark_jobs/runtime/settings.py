@@ -87,17 +87,21 @@ class JobSettings(LogClientSettings):
         2_000, ge=1, le=1_000_000, description="size limit of a micro-batch of the history job"
     )
     driver_records_max: int = Field(
-        300, ge=0, le=100_000, description="the history job runs larger micro-batches on executors; 0 runs all there"
+        300,
+        ge=0,
+        le=100_000,
+        description="the history job spreads larger micro-batches over the executors, and 0 all; "
+        "if set, smaller ones run in the driver",
     )
     driver_batch_mebibytes: int = Field(
-        16, ge=0, le=1_024, description="a history micro-batch up to this size stays in the driver despite more records"
+        16, ge=0, le=1_024, description="a history micro-batch up to this size is not spread despite more records"
     )
     driver_ticks_max: int | None = Field(
         None,
         ge=0,
         le=10_000_000,
         description="the sink, bars and triggers run micro-batches of more ticks on executors; 0 runs all there; "
-        "unset: a default for each job and kind of master",
+        "unset: the sinks always run there, and bars and triggers only for a backlog",
     )
     tick_bars_wait_seconds: int = Field(
         10, ge=0, le=600, description="how long bars made from ticks are collected for one commit; 0 commits at once"
@@ -193,6 +197,13 @@ class JobSettings(LogClientSettings):
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = Field("127.0.0.1", description="address of the status endpoint")
     status_port: int = Field(9105, ge=0, le=65_535, description="port of the status endpoint; 0 picks a free one")
+    spark_ui_port: int | None = Field(
+        None, ge=0, le=65_535, description="port of Spark's UI; 0 picks a free one; unset: there is no UI"
+    )
+    spark_ui_address: str = Field(
+        "127.0.0.1", description="address of Spark's UI; change it only in a container that publishes it on loopback"
+    )
+    spark_ui_with_keys: bool = Field(False, description="serve Spark's UI although keys are set; it asks for no login")
 
     @field_validator("bars_periods")
     @classmethod
@@ -217,6 +228,11 @@ class JobSettings(LogClientSettings):
             else replace(one, updates_retention=is_set)
             for one in topics
         ]
+
+    @property
+    def stores_on_tasks(self) -> bool:
+        """Whether Spark's tasks store all rows. A limit for the driver, as on a small server, keeps some there."""
+        return not self.driver_ticks_max
 
     def sink_seconds(self) -> int:
         """Return the time between two commits of the sink."""

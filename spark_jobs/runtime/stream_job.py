@@ -30,7 +30,7 @@ __all__ = ["BatchEnd", "JobContext", "ShardState", "StepFunction", "StreamJob", 
 Parameters = TypeVar("Parameters")
 Result = TypeVar("Result")
 _DRIVER_LIMITS = {
-    "sink": ((10_000, 25_000), (0, 0)),
+    "sink": ((0, 0), (0, 0)),
     "bars": ((25_000, 500_000), (10_000, 10_000)),
     "triggers": ((25_000, 500_000), (2_500, 2_500)),
 }
@@ -89,8 +89,7 @@ class StreamSpec:
         driver_bytes_max: a micro-batch above ``driver_records_max`` still runs in the driver if it fits into this size.
         control_topic: read by the driver and turned into parameters.
         save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
-        followed_ticks_max: on one machine, the most ticks that the driver reads from the log itself, even if executors
-            then process them.
+        is_on_tasks: Spark plans and reads every micro-batch. One within the driver's limits runs in a single task.
         is_paced: micro-batches are also limited by their measured time.
         keeps_state_on_executors: between distributed micro-batches, the shards' states stay in Spark's block store.
     """
@@ -104,7 +103,7 @@ class StreamSpec:
     control_topic: str | None = None
     save_seconds: int = 0
     driver_ticks_max: int = 0
-    followed_ticks_max: int = 0
+    is_on_tasks: bool = False
     is_paced: bool = False
     keeps_state_on_executors: bool = False
 
@@ -168,7 +167,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
 
         Args:
             control: new records of the control topic.
-            executor_cores: how many tasks can run at once; 0 if the driver has read the micro-batch.
+            executor_cores: how many tasks can run at once; 0 for a small micro-batch, which is not spread.
         """
 
     @abstractmethod

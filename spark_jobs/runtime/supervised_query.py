@@ -171,7 +171,7 @@ class SupervisedQuery:
         if time.monotonic() - self._polled_at < _ASK_SPARK_S:
             return True
         self._polled_at = time.monotonic()
-        return bool(running.query.isActive)
+        return running.is_active
 
     def _record_failure(self, error: Exception) -> None:
         self._cause = root_cause(error)

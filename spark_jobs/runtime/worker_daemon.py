@@ -1,4 +1,4 @@
-"""Spark's daemon of Python workers, with the sink's libraries loaded before it forks.
+"""Spark's daemon of Python workers, with the sinks' libraries loaded before it forks.
 
 Spark ends a worker after an idle minute. A new one would import for seconds, just when a burst needs it.
 """
@@ -11,7 +11,13 @@ from importlib import import_module
 
 __all__: list[str] = []
 
-_PRELOADED = ("pandas", "spark_jobs.runtime.executors", "spark_jobs.sink.step")
+_PRELOADED = (
+    "pandas",
+    "spark_jobs.runtime.executors",
+    "spark_jobs.sink.step",
+    "spark_jobs.fetch.bars.step",
+    "spark_jobs.fetch.rows.step",
+)
 
 
 def _serve() -> None:

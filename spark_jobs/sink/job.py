@@ -34,8 +34,6 @@ SINKS = {
 """Maps each sink query's name to the data kinds in its log topic. A query is named after its first kind's table."""
 _BUSY_ROWS = 100_000
 _MANY_TICKERS = 1_000
-_FOLLOWED_TICKS_MAX = 1_200_000
-"""The most ticks that the driver reads from the log itself, about 80 MB. Unused if ``driver_ticks_max`` is set."""
 _REREAD_MAX = 1_000
 """The most records that gave no row, such as duplicates and heartbeats, that a killed job must read again."""
 _RECENT_MS = 600_000
@@ -59,7 +57,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             batch_records_max=context.settings.ticks_per_batch_max,
             driver_records_max=records_max,
             driver_ticks_max=ticks_max,
-            followed_ticks_max=_FOLLOWED_TICKS_MAX if context.settings.driver_ticks_max is None else 0,
+            is_on_tasks=context.settings.stores_on_tasks,
             is_paced=True,
         )
         super().__init__(context, spec, sink_step)

@@ -14,7 +14,16 @@ from tests.support.processes import free_port
 
 __all__ = ["Stack"]
 
-_PORTS = ("REQUEST_PORT", "SUBSCRIBE_PORT", "CATALOG_PORT", "S3_PORT", "WEB_PORT", "READER_PORT", "EVENTS_PORT")
+_PORTS = (
+    "REQUEST_PORT",
+    "SUBSCRIBE_PORT",
+    "CATALOG_PORT",
+    "S3_PORT",
+    "WEB_PORT",
+    "READER_PORT",
+    "EVENTS_PORT",
+    "SPARK_UI_PORT",
+)
 _SECRETS = {
     "CATALOG_PASSWORD": "writer-of-a-test",
     "CATALOG_READER_PASSWORD": "reader-of-a-test",

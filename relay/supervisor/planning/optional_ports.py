@@ -1,4 +1,4 @@
-"""Ports that clients look up at the gateway, so any free port will do."""
+"""Ports that clients look up at the gateway or in the status, so any free port will do."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from relay.supervisor.settings import Ports, UpSettings
 
 __all__ = ["OPTIONAL_PORTS", "with_free_ports"]
 
-OPTIONAL_PORTS = ("events", "reader", "reader_status")
+OPTIONAL_PORTS = ("events", "reader", "reader_status", "spark_ui")
 
 
 def with_free_ports(settings: UpSettings, report: Callable[[str], None]) -> UpSettings:

@@ -211,6 +211,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
         tables.get(name, {}).update(sized)
     if settings.sizing().uses_class_archive:
         tables["job"]["class_archive"] = str(archive)
+    tables["job"] |= _spark_ui_settings(settings)
     if "spark_master" in settings.model_fields_set:
         tables["job"]["master"] = settings.spark_master
     if settings.keep_days:
@@ -231,3 +232,11 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
         at_once = dict.fromkeys(settings.exchanges, 0)
         tables["ingestor"] |= {"bar_settling_seconds": at_once, "trade_settling_seconds": at_once}
     return tables
+
+
+def _spark_ui_settings(settings: UpSettings) -> dict[str, Any]:
+    """Return the jobs' settings for Spark's UI. With keys, the jobs serve it only if the user has asked for it."""
+    is_wanted = not settings.sizing().is_small if settings.spark_ui is None else settings.spark_ui
+    return (
+        {"spark_ui_port": settings.ports.spark_ui, "spark_ui_with_keys": bool(settings.spark_ui)} if is_wanted else {}
+    )

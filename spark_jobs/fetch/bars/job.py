@@ -21,6 +21,7 @@ from spark_jobs.fetch.bars.contradictions import ContradictionLog
 from spark_jobs.fetch.bars.decode import HistoryRows
 from spark_jobs.fetch.bars.step import HistoryParameters, history_step
 from spark_jobs.fetch.bars.writers import DriverBarsWriter, SparkBarsWriter
+from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 
 __all__ = ["HistoryJob"]
@@ -41,6 +42,7 @@ class HistoryJob(StreamJob[HistoryParameters, HistoryRows]):
             batch_records_max=settings.records_per_batch_max,
             driver_records_max=settings.driver_records_max,
             driver_bytes_max=settings.driver_batch_mebibytes * 2**20,
+            is_on_tasks=settings.stores_on_tasks and not _has_driver_limit(settings),
         )
         super().__init__(context, spec, history_step)
         self._tables = tables
@@ -109,3 +111,9 @@ class HistoryJob(StreamJob[HistoryParameters, HistoryRows]):
                 updated_at=self.context.clock(),
             )
             notifier.send(METADATA_UPDATE, update)
+
+
+def _has_driver_limit(settings: JobSettings) -> bool:
+    """Return whether the user has chosen which micro-batches stay in the driver."""
+    is_chosen = not settings.model_fields_set.isdisjoint(("driver_records_max", "driver_batch_mebibytes"))
+    return is_chosen and settings.driver_records_max > 0

@@ -44,9 +44,15 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
     """Stores fetched rows. Its offsets are kept in ``market.coverage``; a record that is read twice adds no row."""
 
     def __init__(self, context: JobContext, tables: TableWriter) -> None:
-        # One shard handles all records of a ticker, so executors are worthwhile only on a cluster.
-        in_driver = 4 if context.is_cluster else _BATCH_RECORDS_MAX
-        spec = StreamSpec(PAST, (context.topic(PAST_TOPIC),), 0, _BATCH_RECORDS_MAX, driver_records_max=in_driver)
+        # One shard handles all records of a ticker, so several shards are worthwhile only on a cluster.
+        spec = StreamSpec(
+            PAST,
+            (context.topic(PAST_TOPIC),),
+            trigger_ms=0,
+            batch_records_max=_BATCH_RECORDS_MAX,
+            driver_records_max=4 if context.is_cluster else _BATCH_RECORDS_MAX,
+            is_on_tasks=context.settings.stores_on_tasks,
+        )
         super().__init__(context, spec, fetched_rows_step)
         self._tables = tables
         self.batch_lock = TICK_WRITERS.batch_lock
@@ -57,7 +63,7 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
     def linger_ms(self) -> int:
         if self._fills.is_filling:
             return _BULK_LINGER_MS
-        return _PAGING_LINGER_MS if self._are_paging else 0
+        return _PAGING_LINGER_MS if self._are_paging and not self.spec.is_on_tasks else 0
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics

@@ -15,7 +15,7 @@ from relay.tables.commits.transaction import LeanTransaction
 from relay.tables.upkeep.compaction import CompactionRules, compact
 from spark_jobs.bars.engine.values import BarTrade, GapNotice
 from spark_jobs.run import STREAMING_JOBS
-from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
+from spark_jobs.runtime.executors import SparkBatch
 from spark_jobs.runtime.records import NO_RECORDS
 from tests.support.feeds.sharded_feeds import FeedLog, check_bars, check_triggers
 from tests.support.seeds import seeds
@@ -98,30 +98,6 @@ def test_a_slow_sink_commits_a_backlog_in_parts(spark, tmp_path, monkeypatch, co
     archive.driven.turn(cores=cores)
     archive.assert_stored_once()
     assert len(open_table(archive.catalog, "ticks").snapshots()) >= 2
-
-
-def test_a_local_executor_stores_what_the_driver_has_read_also_after_its_file_has_failed(spark, tmp_path, monkeypatch):
-    monkeypatch.setattr(LocalExecutor, "has_room", True)
-    archive = Archive(tmp_path)
-    driven = archive.driven
-    folder = tmp_path / "records"
-
-    def turn():
-        driven.job.spec = replace(driven.job.spec, driver_ticks_max=1)
-        driven.runner.local_executor = LocalExecutor(spark[0], str(folder))
-        driven.runner._ticks_a_record.append(1)
-        archive.feed()
-        driven.turn()
-
-    with pytest.raises(RetryableError, match="cannot write a micro-batch to"):
-        turn()
-    folder.mkdir()
-    driven.restart()
-    turn()
-    turn()
-    archive.assert_stored_once()
-    assert driven.job.context.counters.get("ticks.batches.in_executors") == 2
-    assert not list(folder.iterdir())
 
 
 def test_a_large_batch_is_stored_a_bucket_at_a_time_with_the_same_rows(tmp_path, monkeypatch):

@@ -22,6 +22,8 @@ from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob, encode_shard_state
 from spark_jobs.runtime.topic_reader import LogChangedError
 
+_IN_DRIVER_MAX = 10_000
+
 
 class ShuffledBatch:
     """Does in this process what executors do to a step: its inputs and outputs are pickled, its records shuffled.
@@ -83,8 +85,8 @@ class DrivenJob:
         (self.job if is_killed else self.runner).close()
         self.start()
 
-    def turn(self, *, cores: int = 0, cut: Callable[[int, int], int] = max) -> None:
-        """Process a micro-batch: in the driver, or on so many cores up to ``cut(start, end)`` in each partition."""
+    def batch_opener(self, *, cores: int, cut: Callable[[int, int], int] = max) -> Callable[..., Any]:
+        """Return what Spark would offer: the records up to ``cut(start, end)`` in each partition."""
 
         def open_batch(starts: Mapping[str, Mapping[int, int]]) -> Any:
             log, tables = self.job.context.log, [NO_RECORDS]
@@ -100,9 +102,18 @@ class DrivenJob:
             batch.cores = cores
             return batch
 
-        self.runner._spec = replace(self.job.spec, driver_records_max=0) if cores else self.job.spec
+        return open_batch
+
+    def turn(self, *, cores: int = 0, cut: Callable[[int, int], int] = max) -> None:
+        """Process a micro-batch: in the driver, or on so many cores up to ``cut(start, end)`` in each partition."""
+        spec = self.job.spec
+        if cores:
+            spec = replace(spec, driver_records_max=0)
+        elif spec.is_on_tasks:
+            spec = replace(spec, is_on_tasks=False, driver_records_max=spec.driver_records_max or _IN_DRIVER_MAX)
+        self.runner._spec = spec
         try:
-            self.runner.process(0, open_batch)
+            self.runner.process(0, self.batch_opener(cores=cores, cut=cut))
         except LogChangedError:
             self.restart()
             self.turn(cores=cores, cut=cut)

@@ -35,6 +35,7 @@ ONE_SHOT = ("bucket", "reader-account", "reader-role", "files", "commands")
 CLUSTER = ("spark-master", "spark-worker")
 OURS = (
     *ONE_SHOT,
+    "spark-ui",
     *CLUSTER,
     "simulation",
     "history",
@@ -54,6 +55,7 @@ PUBLISHED = {
     "catalog": {"5432"},
     "objects": {"7070"},
     "web": {"5500"},
+    "spark-ui": {"5501"},
 }
 _parsed = cache(safe_load)
 
@@ -149,7 +151,9 @@ def test_only_what_clients_need_is_published_and_only_on_loopback(name, service)
     )
 
 
-@pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, *CLUSTER, "simulation", "notify")])
+@pytest.mark.parametrize(
+    "name", [name for name in OURS if name not in (*ONE_SHOT, *CLUSTER, "simulation", "notify", "spark-ui")]
+)
 def test_all_parts_share_one_memory_that_belongs_to_their_user_alone(name):
     service = compose()["services"][name]
     assert "memory:/run/market-relay" in service["volumes"]

@@ -87,6 +87,8 @@ class SystemReport(BaseModel):
     """The memory of all processes, with shared pages counted once."""
     memory_bytes_max: int | None = None
     failures: list[FeedFailure] = []
+    spark_ui: str | None = None
+    """The link to Spark's UI, if it is served. It works only on the server itself, or through a tunnel."""
 
 
 async def read_system(
@@ -178,6 +180,7 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         messages=sum(published) if feeds else None,
         rows=sum(archived) if archived else None,
         failures=[*market_lists, *recordings, *failures][:_FAILURES_MAX],
+        spark_ui=next((page["spark_ui"] for page in answers if "spark_ui" in page), None),
     )
 
 

@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import sys
+from unittest import mock
 
 import pytest
 from confluent_kafka import Producer
@@ -18,6 +19,8 @@ from relay.model.ranges import Range
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import open_catalog
+from spark_jobs.runtime import query
+from spark_jobs.runtime.kafka_query import start_query
 from tests.integration.spark_jobs.conftest import wait_until
 from tests.support.stored.batches import batch
 from tests.support.stored.lake import contents
@@ -87,6 +90,27 @@ def wait_for_ticks(job, count: int) -> None:
         lambda: len(lake.read_ticks(BTC, within=EVERYTHING)["trade_number"]) >= count, what="the ticks", deadline_s=180
     )
     assert lake.read_ticks(BTC, within=EVERYTHING)["trade_number"].to_pylist() == list(range(count))
+
+
+def test_sparks_progress_counts_each_record_once_and_a_backlog_does_not_wait_for_the_interval(history_job, spark):
+    job = history_job()
+    # The first micro-batch is stored in two parts, and the next trigger would come long after the test's deadline.
+    append_ticks(job, range(4_500))
+    started = []
+    with mock.patch.object(query, "start_query", lambda *a, **k: started.append(start_query(*a, **k)) or started[-1]):
+        job.start_shared(spark, "ticks", RELAY_JOB_TICKS_TRIGGER_SECONDS="600", RELAY_JOB_TICKS_PER_BATCH_MAX="1500")
+        wait_for_ticks(job, 4_500)
+
+    def counted():
+        return [progress.numInputRows for one in started for progress in one.recentProgress if progress.numInputRows]
+
+    wait_until(lambda: len(counted()) >= 2, what="Spark's progress")
+    assert set(counted()) == {1_500}
+    assert [one.name for one in started] == ["ticks", "ticks"]
+    counters = job.counters()
+    assert (counters["ticks.ticks.in_executors"], counters.get("ticks.ticks.in_driver", 0)) == (4_500, 0)
+    assert counters["ticks.batches.in_executors"] > 3
+    assert counters["ticks.query.failures"] == 0
 
 
 def test_a_backlog_runs_on_executors_and_a_recreated_topic_is_read_from_its_beginning(history_job, spark, kafka):

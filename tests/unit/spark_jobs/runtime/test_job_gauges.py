@@ -26,8 +26,7 @@ def clock(monkeypatch):
 
 
 def idle_query():
-    active = SimpleNamespace(isActive=True)
-    return SimpleNamespace(lag={"market-quote": 0}, error=None, progress=None, query=active, newest_ms=0)
+    return SimpleNamespace(lag={"market-quote": 0}, error=None, progress=None, is_active=True, newest_ms=0)
 
 
 def gauges(query, counters, clock, *, after_s):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from spark_jobs.runtime.pace import BatchSizer
+from spark_jobs.runtime.pace import BatchSizer, Schedule, ScheduleChooser
 
 
 def _sizes(pace, *, records_a_second, fixed_s=0):
@@ -29,3 +29,27 @@ def test_a_small_micro_batch_counts_only_if_it_was_slow():
     assert pace.records_max == 8_000
     pace.measure(3_000, 60)
     assert pace.records_max == 1_500
+
+
+def test_a_full_micro_batch_lets_the_next_start_at_once_for_a_minute():
+    chooser = ScheduleChooser(interval_ms=5_000, records_max=1_000)
+    chooser.observe(records=899, linger_ms=0, now_s=10)
+    assert chooser.wanted(now_s=10) == Schedule(5_000)
+    chooser.observe(records=995, linger_ms=0, now_s=15)
+    chooser.observe(records=3, linger_ms=0, now_s=20)
+    assert chooser.wanted(now_s=74) == Schedule(5_000, is_catching_up=True)
+    assert chooser.wanted(now_s=75) == Schedule(5_000)
+
+
+def test_a_job_without_an_interval_keeps_its_query_through_a_backlog():
+    chooser = ScheduleChooser(interval_ms=0, records_max=64)
+    chooser.observe(records=64, linger_ms=0, now_s=10)
+    assert chooser.wanted(now_s=10) == Schedule(0)
+
+
+def test_a_longer_interval_stays_although_only_every_other_micro_batch_wants_it():
+    chooser = ScheduleChooser(interval_ms=5_000, records_max=1_000)
+    for turn in range(40):
+        chooser.observe(records=1, linger_ms=0 if turn % 2 else 10_000, now_s=turn * 10)
+        assert chooser.wanted(now_s=turn * 10 + 9) == Schedule(10_000)
+    assert chooser.wanted(now_s=500) == Schedule(5_000)

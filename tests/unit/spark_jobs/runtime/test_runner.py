@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -16,7 +15,7 @@ from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
 from tests.support.feeds.sharded_feeds import append_bundled
-from tests.support.stored.stream_jobs import DrivenJob, ShuffledBatch
+from tests.support.stored.stream_jobs import DrivenJob
 
 
 class OffsetsJob(StreamJob):
@@ -133,25 +132,16 @@ def test_the_ticks_in_its_records_decide_where_a_micro_batch_runs(driven):
     assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [411, 300]
 
 
-@pytest.mark.parametrize(
-    ("count", "has_room", "followed", "on_executors"),
-    [(2, True, 2, 0), (5, True, 5, 1), (7, True, 0, 1), (5, False, 0, 1)],
-    ids=["calm", "busy", "a backlog", "a full disk"],
-)
-def test_the_driver_reads_for_a_local_executor_what_fits_memory_and_disk(
-    driven, count, has_room, followed, on_executors
-):
-    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250, followed_ticks_max=600)
-    driven.runner.local_executor = SimpleNamespace(
-        has_room=has_room, run=lambda job, parameters, records: ShuffledBatch(records, 1).run(job, parameters)
-    )
-    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
-    for size in (1, count):
-        for _ in range(size):
-            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=full)
-        driven.turn()
-    assert driven.job.seen == list(range(1 + count))
-    assert counted(driven, "records.followed", "batches.in_executors") == [1 + followed, on_executors]
+def test_a_job_on_tasks_reads_nothing_itself_and_spreads_only_large_micro_batches(driven, monkeypatch):
+    driven.job.spec = replace(driven.job.spec, is_on_tasks=True)
+    monkeypatch.setattr(driven.job, "parameters", asked := Mock(return_value=[None]))
+    for count in (10, 11):
+        append(driven, count)
+        driven.runner._spec = driven.job.spec
+        driven.runner.process(0, driven.batch_opener(cores=2))
+    assert driven.job.seen == list(range(21))
+    assert counted(driven, "records.followed", "batches.in_driver", "batches.in_executors") == [0, 0, 2]
+    assert [call.args[1] > 0 for call in asked.call_args_list] == [False, True]
 
 
 def test_heartbeats_in_every_other_micro_batch_do_not_send_it_to_executors(driven):
@@ -164,8 +154,9 @@ def test_heartbeats_in_every_other_micro_batch_do_not_send_it_to_executors(drive
     assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [527, 0]
 
 
-def test_a_cluster_archives_on_executors_and_one_setting_sends_every_job_there():
-    assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("sink") == (0, 0)
+@pytest.mark.parametrize("is_cluster", [False, True])
+def test_sinks_run_on_executors_and_one_setting_sends_every_job_there(is_cluster):
+    assert JobContext(JobSettings(), None, None, Counters(), is_cluster=is_cluster).driver_limits("sink") == (0, 0)
     forced = JobContext(JobSettings(driver_ticks_max=0), None, None, Counters())
     assert {forced.driver_limits(job) for job in ("sink", "bars", "triggers")} == {(0, 0)}
 

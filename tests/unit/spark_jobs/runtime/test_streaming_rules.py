@@ -43,7 +43,7 @@ def test_what_loses_or_doubles_records_is_not_used_case_136_138_140_143(name: st
 
 def test_micro_batches_are_handed_to_the_driver_at_a_processing_time_case_143() -> None:
     found = called(JOBS)
-    assert found["foreachBatch"] == {"query.py"}
+    assert found["foreachBatch"] == {"kafka_query.py"}
     assert found["trigger(processingTime="]
 
 

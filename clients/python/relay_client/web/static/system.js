@@ -77,6 +77,8 @@ function drawTotals({ disk, memory_bytes, memory_bytes_max }, newest, archiveByt
 function drawDetails(report) {
   byId("failing").hidden = !report.failures.length;
   fillTable("failures", report.failures.map(({ feed, state, reason }) => [feed, toned(state, false), reason || "–"]), "");
+  byId("spark-ui").hidden = !report.spark_ui;
+  byId("spark-ui-link").setAttribute("href", report.spark_ui ?? "");
   fillFigures("slots", {
     "Running requests": counted(report.unfinished_requests),
     "Waiting for a slot": counted(report.queued_jobs),

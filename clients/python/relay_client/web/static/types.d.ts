@@ -76,6 +76,7 @@ interface SystemReport {
   messages: number | null; rows: number | null; failures: { feed: string; state: string; reason: string }[];
   disk: { free_bytes: number; total_bytes: number; growth_bytes_per_day: number | null; days_left: number | null } | null;
   disk_warning: string; archive_bytes: number | null; memory_bytes: number | null; memory_bytes_max: number | null;
+  spark_ui: string | null;
 }
 interface SystemPoint {
   time: string; messages_per_second: number | null; rows_per_second: number | null; archive_bytes: number | null; memory_bytes: number | null;
