@@ -36,6 +36,7 @@ _PATHS = (
     "feeds.capacity",
     "feeds.half_capacity",
     "feeds.mixed",
+    "feeds.sinks",
     "feeds.books",
     "feeds.limits",
     "triggers",

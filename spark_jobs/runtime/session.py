@@ -127,7 +127,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
 
 
 def _quiet_streaming_warnings(session: SparkSession) -> None:
-    log4j = session._jvm.org.apache.logging.log4j  # type: ignore[union-attr]
+    log4j = session._jvm.org.apache.logging.log4j
     for name in _NOISY_LOGGERS:
         log4j.core.config.Configurator.setLevel(name, log4j.Level.ERROR)
 
