@@ -19,7 +19,13 @@ from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 
 from relay.errors import RetryableError
-from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, count_ticks, newest_ms, offset_ranges, unbundle_table
+from spark_jobs.runtime.records import (
+    RECORD_SCHEMA,
+    count_ticks,
+    log_positions,
+    newest_ms,
+    unbundle_table,
+)
 from spark_jobs.runtime.session import projection_codegen_mode
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encode_shard_state
 
@@ -87,7 +93,7 @@ class ShardOutput(NamedTuple):
 
     state: bytes | ExecutorState
     result: Any
-    ranges: list[OffsetRange]
+    positions: pa.Table
     members: int
     ticks: int
     newest_ms: int
@@ -257,7 +263,7 @@ def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, re
     return ShardOutput(
         encode_shard_state(after),
         result,
-        offset_ranges(records),
+        log_positions(records),
         len(records),
         count_ticks(records),
         newest_ms(records),

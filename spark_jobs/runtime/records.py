@@ -27,6 +27,7 @@ __all__ = [
     "count_ticks",
     "filter_by_keys",
     "iter_raw_records",
+    "log_positions",
     "newest_ms",
     "offset_ranges",
     "quarantine_row",
@@ -187,6 +188,11 @@ def offset_ranges(records: pa.Table) -> list[OffsetRange]:
     """Return the offsets that records span in each partition."""
     bounds = records.group_by(["topic", "partition"]).aggregate([("offset", "min"), ("offset", "max")])
     return [(row["topic"], row["partition"], row["offset_min"], row["offset_max"] + 1) for row in bounds.to_pylist()]
+
+
+def log_positions(records: pa.Table) -> pa.Table:
+    """Return the topic, partition and offset of each log record once. The members of a bundle share them."""
+    return records.group_by(["topic", "partition", "offset"], use_threads=False).aggregate([])
 
 
 def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_us: int) -> dict[str, Any]:

@@ -32,7 +32,14 @@ from spark_jobs.runtime.executors import ShardOutput, SparkBatch
 from spark_jobs.runtime.pace import BatchSizer
 from spark_jobs.runtime.placement import BatchInLog, ExecutionPlace, PlacementRules
 from spark_jobs.runtime.progress import QueryProgress
-from spark_jobs.runtime.records import NO_RECORDS, count_ticks, newest_ms, offset_ranges, record_tables, unbundle_table
+from spark_jobs.runtime.records import (
+    NO_RECORDS,
+    count_ticks,
+    log_positions,
+    newest_ms,
+    record_tables,
+    unbundle_table,
+)
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
 from spark_jobs.runtime.topic_reader import BROKER_RESTART_S, TopicReader
 
@@ -340,16 +347,16 @@ class StreamRunner:
         if self._place is ExecutionPlace.DRIVER:
             records = unbundle_table(batch.collect())
             results = self._run_in_driver(job.parameters(control, 0), records, count_ticks(records))
-            ranges = offset_ranges(records)
+            positions = log_positions(records)
             frame = None
         else:
             is_spread = self._place is ExecutionPlace.SPARK_TASKS
             outputs = batch.run(job, job.parameters(control, batch.cores if is_spread else 0))
             results = self._apply_shard_outputs(outputs)
             frame = batch.frame if is_spread else None
-            ranges = [one for output in outputs for one in output.ranges]
+            positions = log_positions(pa.concat_tables(output.positions for output in outputs))
         return results, BatchEnd(
-            batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
+            batch_id, {reader.topic: reader.cursor_after(positions) for reader in self._inputs}, frame
         )
 
     def _run_in_driver(self, parameters: Sequence[Any], records: pa.Table, ticks: int) -> Sequence[Any]:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.errors import RetryableError
 from relay.eventlog import EventLog, LogFollower, LogIdentity
@@ -15,7 +16,7 @@ from relay.eventlog.bundles import unbundle
 from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
 from relay.eventlog.port import LogRecord, partition_of
 from relay.observability import Counters
-from spark_jobs.runtime.records import NO_RECORDS, OffsetRange, record_table
+from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_table
 
 __all__ = ["BROKER_RESTART_S", "LogChangedError", "TopicReader", "resume_offsets"]
 
@@ -190,30 +191,27 @@ class TopicReader:
             return NO_RECORDS
         found = self._get_or_create_follower().take({self.topic: self.end.offsets})
         self._counters.add(f"{self._job}.records.followed", len(found))
-        if len(found) < self.pending:
-            # The platform writes no transactions, so an offset without a record is a loss.
-            self._counters.add(f"{self._job}.records.skipped_by_the_log", self.pending - len(found))
-            _LOG.error("log_records_skipped topic=%s count=%d", self.topic, self.pending - len(found))
+        self._count_skipped(self.pending - len(found))
         return record_table(found)
 
-    def cursor_after(self, ranges: Iterable[OffsetRange]) -> LogCursor:
-        """Return the cursor after records that Spark has read.
+    def cursor_after(self, positions: pa.Table) -> LogCursor:
+        """Return the cursor after the records that Spark has read, and count the offsets that had none.
+
+        Args:
+            positions: as :func:`~spark_jobs.runtime.records.log_positions` gives them.
 
         Raises:
             LogChangedError: Spark has skipped records that retention removed.
         """
         offsets = dict(self.cursor.offsets)
-        firsts = dict[int, int]()
-        for topic, partition, first, end in ranges:
-            if topic == self.topic:
-                firsts[partition] = min(first, firsts.get(partition, first))
-                offsets[partition] = max(end, offsets[partition])
-        for partition, first in firsts.items():
-            expected = self.cursor.offsets[partition]
-            # Transaction markers take offsets too, so a jump alone proves no loss.
+        own = positions.filter(pc.field("topic") == self.topic)
+        for _, partition, first, end in offset_ranges(own):
+            expected = offsets[partition]
             if first > expected and self._log.start_offsets(self.topic)[partition] > expected:
                 self._report_loss("log_records_skipped", "skipped_by_the_log", partition, expected, first)
                 raise LogChangedError(f"retention removed unread records of {self.topic}; the job restarts")
+            offsets[partition] = end
+        self._count_skipped(sum(offsets.values()) - sum(self.cursor.offsets.values()) - len(own))
         return LogCursor(offsets, self.end.before_ms)
 
     def close(self) -> None:
@@ -262,6 +260,12 @@ class TopicReader:
             has_jumped = _is_emptied(offset, ends.get(partition, 0))
             if has_jumped and _is_emptied(offset, self._log.start_offsets(self.topic)[partition]):
                 raise LogChangedError(f"partition {partition} of {self.topic} was emptied; the job restarts")
+
+    def _count_skipped(self, count: int) -> None:
+        """Report offsets without a record. The platform writes no transactions, so each is a loss."""
+        if count > 0:
+            self._counters.add(f"{self._job}.records.skipped_by_the_log", count)
+            _LOG.error("log_records_skipped topic=%s count=%d", self.topic, count)
 
     def _report_loss(self, event: str, metric: str, partition: int, first: int, end: int) -> None:
         self._counters.add(f"{self._job}.records.{metric}", end - first)

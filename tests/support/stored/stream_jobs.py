@@ -17,7 +17,7 @@ from relay.eventlog.cursor import LogCursor
 from spark_jobs.fetch.bars.batch import MicroBatch
 from spark_jobs.fetch.bars.step import HistoryParameters, history_step
 from spark_jobs.runtime.executors import ShardOutput, SparkBatch, run_shard
-from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables, unbundle_table
+from spark_jobs.runtime.records import NO_RECORDS, log_positions, offset_ranges, record_tables, unbundle_table
 from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob, encode_shard_state
 from spark_jobs.runtime.topic_reader import LogChangedError
@@ -55,7 +55,7 @@ class ShuffledBatch:
         ):
             for _ in range(2):
                 output = run_shard(job.step, *pickle.loads(pickle.dumps(inputs)))
-            outputs.append(pickle.loads(pickle.dumps(output))._replace(ranges=offset_ranges(self.records)))
+            outputs.append(pickle.loads(pickle.dumps(output))._replace(positions=log_positions(self.records)))
         return outputs
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from unittest.mock import Mock
 
+import pyarrow.compute as pc
 import pytest
 
 from relay.errors import RetryableError
@@ -111,6 +112,18 @@ def test_records_that_retention_has_removed_are_counted_and_the_job_continues(dr
     driven.turn()
     assert driven.job.seen == list(range(3, 15))
     assert counted(driven, "records.skipped_by_the_log", "records.lost_to_retention") == [3, 3]
+
+
+def test_offsets_for_which_tasks_find_no_record_are_counted_as_lost(driven):
+    def open_without_two(starts):
+        batch = driven.batch_opener(cores=1)(starts)
+        batch.records = batch.records.filter(~pc.field("offset").isin([0, 7]))
+        return batch
+
+    append(driven, 15)
+    driven.runner.process(0, open_without_two)
+    assert len(driven.job.seen) == 13
+    assert counted(driven, "records.skipped_by_the_log", "batches.in_executors") == [2, 1]
 
 
 def test_a_closed_job_reads_nothing(driven, monkeypatch):
