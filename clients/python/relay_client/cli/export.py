@@ -305,7 +305,7 @@ def _count_and_move_clock_columns(
     topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
 ) -> Iterator[pa.RecordBatch]:
     """Move the clock columns of quotes to the end, and count rows by ``quote_clock``. Other kinds pass unchanged."""
-    from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS
+    from relay.tables.read.quote_times import CLOCK_COLUMNS
 
     if topic.kind != QUOTE.name:
         yield from batches

@@ -19,7 +19,7 @@ from relay.model.message_columns import columns_of_runs
 from relay.model.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
-from relay_client.stored.quotes.exchange_times import with_unestimated_clock_columns
+from relay.tables.read.quote_times import with_unestimated_clock_columns
 from relay_client.values.tick import Origin, Tick
 from relay_client.values.tick_runs import LiveRun, PackedRows, QuoteRun, RepairedRun, TickRun
 

@@ -14,6 +14,7 @@ from relay.model.kinds.registry import QUOTE, TICK
 from relay.model.kinds.storage import PROVENANCE
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
+from relay.tables.read.quote_times import with_exchange_times
 from relay.tables.rows.receipts import RECEIPT_COLUMNS
 from relay_client.live.batches import DECIMAL_COLUMNS, SCALED_COLUMNS, Batcher
 from relay_client.live.played_books import PlayedBooks
@@ -21,7 +22,6 @@ from relay_client.live.tracks import MergedSlices, Page, PageSlice
 from relay_client.stored.books.flows import UpdatePages
 from relay_client.stored.lives import settlements_outside
 from relay_client.stored.quotes.dated_rows import IS_ESTIMATED
-from relay_client.stored.quotes.exchange_times import with_exchange_times
 from relay_client.stored.replay.arrivals import ArrivalBuffer
 from relay_client.stored.replay.reads import StoredTrack
 from relay_client.stored.stored_records import rows_to_records

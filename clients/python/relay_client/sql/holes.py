@@ -1,4 +1,4 @@
-"""The tables ``missing`` and ``grades``: the holes of the inventory, and all its time by grade."""
+"""The tables ``missing`` and ``grades``, for the series that a query may need."""
 
 from __future__ import annotations
 
@@ -6,65 +6,27 @@ from collections.abc import Sequence
 
 import pyarrow as pa
 
-from relay.model.grades import Grade
-from relay.model.kinds.storage import STORED_TIME
-from relay.model.range_array import RangeArray
-from relay.tables.port import StoredSeries, holes_of
+from relay.tables.port import StoredSeries
+from relay.tables.read.range_rows import grade_rows, missing_rows
 from relay_client.common.flow import run
 from relay_client.sql.bounds import RowFilter
 from relay_client.sql.streams import QueryScope, stored_series
 from relay_client.stored.lives import cover_holes_after_market_end
 
-__all__ = ["GRADES_COLUMNS", "MISSING_COLUMNS", "graded_ranges_table", "missing_ranges_table"]
-
-MISSING_COLUMNS = pa.schema(
-    [
-        ("ticker", pa.string()),
-        ("kind", pa.string()),
-        ("period_seconds", pa.int32()),
-        ("start", STORED_TIME),
-        ("end", STORED_TIME),
-        ("start_ns", pa.int64()),
-        ("end_ns", pa.int64()),
-    ]
-)
-GRADES_COLUMNS = MISSING_COLUMNS.insert(MISSING_COLUMNS.get_field_index("start"), pa.field("grade", pa.string()))
+__all__ = ["graded_ranges_table", "missing_ranges_table"]
 
 
 def missing_ranges_table(scope: QueryScope, bounds: Sequence[RowFilter]) -> pa.Table:
-    """Return the holes between each series' first and last row. ``start`` and ``end`` are rounded outwards."""
-    parts = [MISSING_COLUMNS.empty_table()]
-    for series in _wanted_series(scope, bounds, with_grades=False):
-        holes = holes_of(series).inside(scope.span)
-        if holes:
-            parts.append(_range_rows(MISSING_COLUMNS, _name_of(series), holes))
-    return pa.concat_tables(parts)
+    """Return the rows of ``missing``."""
+    return missing_rows(_wanted_series(scope, bounds, with_grades=False), scope.span)
 
 
 def graded_ranges_table(scope: QueryScope, bounds: Sequence[RowFilter]) -> pa.Table:
-    """Return the time between each series' first and last row, in ascending ranges of one grade."""
-    parts = [GRADES_COLUMNS.empty_table()]
-    for series in _wanted_series(scope, bounds, with_grades=True):
-        grades = series.grades
-        for grade in Grade:
-            ranges = RangeArray.of(grades.ranges(grade)).inside(scope.span)
-            if ranges:
-                parts.append(_range_rows(GRADES_COLUMNS, (*_name_of(series), str(grade)), ranges))
-    order = [(name, "ascending") for name in ("ticker", "kind", "period_seconds", "start_ns")]
-    return pa.concat_tables(parts).sort_by(order)
+    """Return the rows of ``grades``."""
+    return grade_rows(_wanted_series(scope, bounds, with_grades=True), scope.span)
 
 
 def _wanted_series(scope: QueryScope, bounds: Sequence[RowFilter], *, with_grades: bool) -> list[StoredSeries]:
     stored = stored_series(scope, None, bounds, with_grades=with_grades)
     wanted = [one for one in stored if any(need.kinds is None or one.kind in need.kinds for need in bounds)]
     return run(cover_holes_after_market_end(scope.context, wanted))
-
-
-def _name_of(series: StoredSeries) -> tuple[str, str, int]:
-    return series.ticker, series.kind, series.period_seconds
-
-
-def _range_rows(columns: pa.Schema, constants: Sequence[object], ranges: RangeArray) -> pa.Table:
-    repeated = [pa.repeat(value, len(ranges)) for value in constants]
-    rounded = (ranges.starts // 1_000, -(-ranges.ends // 1_000))
-    return pa.table([*repeated, *rounded, ranges.starts, ranges.ends], schema=columns)

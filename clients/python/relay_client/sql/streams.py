@@ -12,13 +12,12 @@ import pyarrow as pa
 
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import FUNDING
-from relay.model.kinds.storage import STORED_TIME
 from relay.model.ranges import Range, intersect
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
-from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.quote_joins import ProvedTime
+from relay.tables.read.quote_times import COMPUTED_COLUMNS, EXCHANGE_COLUMNS, with_exchange_validity, with_valid_until
 from relay.tables.time_limits import bind_current_time_limit
 from relay_client.common.flow import run
 from relay_client.live.tick_player import parse_stored_topic
@@ -31,12 +30,7 @@ from relay_client.stored.lives import (
     possibly_ended_tickers,
     read_omitted_funding_ranges,
 )
-from relay_client.stored.quotes.exchange_times import (
-    CLOCK_COLUMNS,
-    exchange_clock,
-    to_nullable_time_column,
-    with_exchange_times,
-)
+from relay_client.stored.quotes.exchange_times import exchange_clock
 from relay_client.stored.record_pages import PAGE_ROWS, DistinctPages, RecordPages
 from relay_client.stored.stored_batches import read_batches
 from relay_client.stored.tick_flows import read_count
@@ -44,13 +38,8 @@ from relay_client.stored.tick_flows import read_count
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["COMPUTED_COLUMNS", "QueryScope", "RowStream", "omitted_funding_ranges", "stored_series"]
+__all__ = ["QueryScope", "RowStream", "omitted_funding_ranges", "stored_series"]
 
-_VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
-"""The columns for the end of a quote's validity: the next quote's time, or the start of a hole if earlier."""
-_EXCHANGE_COLUMNS = pa.schema([*CLOCK_COLUMNS, ("exchange_until_ns", pa.int64())])
-"""The columns for a quote's time and the end of its validity, on the exchange's clock."""
-COMPUTED_COLUMNS = pa.schema([*_VALIDITY_COLUMNS, *_EXCHANGE_COLUMNS])
 _FIRST_ROWS = 512
 _TICKER = pa.field("ticker", pa.dictionary(pa.int8(), pa.string()))
 """The ticker column. It is dictionary-encoded, and not read or sent per row, since a page has only one ticker."""
@@ -184,11 +173,11 @@ class RowStream:
         names = [name for name in self.schema.names[1:] if name not in COMPUTED_COLUMNS.names]
         if len(names) < len(self.schema) - 1:
             proof = Proof(context, reply, self._kind, series.ticker, series.covered)
-            if not set(self.schema.names) & set(_EXCHANGE_COLUMNS.names):
-                return _with_valid_until(pages, proof, span, names)
+            if not set(self.schema.names) & set(EXCHANGE_COLUMNS.names):
+                return _pages_with_valid_until(pages, proof, span, names)
             clock = exchange_clock(context, reply, series.ticker)
-            quotes = _with_valid_until(pages, proof, span, [*names, "received_ns"])
-            return (_with_exchange_time_columns(part, clock) for part in _growing_slices(quotes))
+            quotes = _pages_with_valid_until(pages, proof, span, [*names, "received_ns"])
+            return (with_exchange_validity(part, clock) for part in _growing_slices(quotes))
         if not names:
             return self._placeholder_pages(self._kind, series.ticker, span)
         return pages.each(series.ticker, span, names)
@@ -218,20 +207,12 @@ def _growing_slices(pages: Iterator[pa.Table]) -> Iterator[pa.Table]:
             count = min(2 * count, PAGE_ROWS * 2)
 
 
-def _with_exchange_time_columns(quotes: pa.Table, clock: ExchangeClock) -> pa.Table:
-    until_ns = clock.times_of(quotes, quotes["valid_until_ns"].to_numpy())
-    return with_exchange_times(quotes, clock).append_column("exchange_until_ns", to_nullable_time_column(until_ns))
-
-
-def _with_valid_until(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
+def _pages_with_valid_until(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
     """Yield pages of quotes with ``valid_until``. Reads one page ahead, to find the end of each page's last quote."""
     proved = ProvedTime(proof.proved)
 
     def add_valid_until(quotes: pa.Table, next_ns: int) -> pa.Table:
-        times = quotes["time_ns"].to_numpy()
-        until_ns = np.minimum(np.append(times[1:], next_ns), proved.end_after(times))
-        quotes = quotes.append_column("valid_until", pa.array(until_ns // 1_000, STORED_TIME))
-        return quotes.append_column("valid_until_ns", pa.array(until_ns))
+        return with_valid_until(quotes, np.append(quotes["time_ns"].to_numpy()[1:], next_ns), proved)
 
     waiting = None
     for page in proof.checked(pages.each(proof.ticker, span, sorted({*names, "time_ns", "number"})), span.end_ns):

@@ -14,15 +14,17 @@ from relay.model.kinds.registry import BOOK, FUNDING, QUOTE, STORED_KINDS
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import INT64_MAX
 from relay.protocol.recordings import BARS
+from relay.tables.read.quote_times import COMPUTED_COLUMNS
+from relay.tables.read.range_rows import GRADES_COLUMNS, MISSING_COLUMNS
 from relay.tables.schema import OHLC_COLUMNS
 from relay_client.common.extras import import_optional
 from relay_client.common.flow import run
 from relay_client.sql.assets import ASSET_TABLES, asset_table
 from relay_client.sql.bounds import RowFilter, analyze_query_inputs
-from relay_client.sql.holes import GRADES_COLUMNS, MISSING_COLUMNS, graded_ranges_table, missing_ranges_table
+from relay_client.sql.holes import graded_ranges_table, missing_ranges_table
 from relay_client.sql.quoted_ticks import QUOTED_TICKS, QuotedTickStream, join_of, quoted_tick_columns
 from relay_client.sql.script import quote_identifier
-from relay_client.sql.streams import COMPUTED_COLUMNS, QueryScope, RowStream, omitted_funding_ranges, stored_series
+from relay_client.sql.streams import QueryScope, RowStream, omitted_funding_ranges, stored_series
 from relay_client.stored.result import BAR_COLUMNS
 
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]

@@ -11,15 +11,27 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from relay.errors import RelayError
 from relay.model.kinds.kind import Kind
-from relay.model.kinds.registry import BOOK, FUNDING, LIQUIDATION, QUOTE, TICK
+from relay.model.kinds.registry import FUNDING
 from relay.model.lives import OUTSIDE_LIFE, Absence, unlisted_periods
-from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns, bar_count
+from relay.model.periods import DAY_NS, SECOND_NS, bar_count
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
-from relay.model.times import TIME_NS_MAX, format_ns
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import BARS
 from relay.protocol.v1.market_pb2 import Market
-from relay.tables.port import StoredSeries, holes_of
+from relay.tables.port import StoredSeries
+from relay.tables.read.market_ends import (
+    ENDING_KINDS,
+    bar_starts_ns,
+    covered_after_end,
+    empty_ranges,
+    is_flat,
+    listing_history,
+    may_end_in_hole,
+    possibly_ended,
+    ranges_without_due_funding,
+    shrink_to_whole_bars,
+    untraded_ranges,
+)
 from relay.tables.time_limits import check_time_limit
 from relay_client.common.arguments import checked_stored_kind, flag, whole
 from relay_client.common.flow import Flow, call
@@ -58,15 +70,9 @@ __all__ = [
 
 R = TypeVar("R", bound=StoredRecords[Any])
 _LOG = logging.getLogger(__name__)
-_ENDING_KINDS = (TICK.name, QUOTE.name, BOOK.name, LIQUIDATION.name)
-"""The kinds that end with trading. An index or a mark price may go on, so their time after an end stays missing."""
-_LAST_TRADES_NS = MINUTE_NS
-"""How long after a stated end an exchange may print trades, such as those that close the open positions."""
 _CACHE_S = 60
 _SINGLE_READS_MAX = 8
 """The most tickers whose listings are read one by one. For more, one read of all listings preselects them."""
-_NEARBY_NS = DAY_NS
-"""How far around a range candles are searched for trades, because a short range holds no whole candle."""
 _FLAT_NS_MIN = DAY_NS
 _REPEATS_MIN = 10
 """The fewest flat candles or equal funding rates in a row from which a market is suspected to have ended.
@@ -124,8 +130,8 @@ def bars_within_lifetime(
         kept = _apply_lifetime(found, life)
     if len(kept) >= query.limit:
         # Read again with the exact count, so that time after the last returned bar is not reported as missing.
-        last_ns = _starts_ns(kept.to_arrow())[query.limit - 1].as_py()
-        count = _starts_ns(found.to_arrow()).index(last_ns).as_py() + 1
+        last_ns = bar_starts_ns(kept.to_arrow())[query.limit - 1].as_py()
+        count = bar_starts_ns(found.to_arrow()).index(last_ns).as_py() + 1
         if count < limit:
             exact = yield from read(replace(query, limit=count, refresh=False))
             kept = _apply_lifetime(replace(exact, requests=(*found.requests, *exact.requests)), life)
@@ -151,7 +157,7 @@ def batches_within_lifetime(
         found, warning=_append_lifetime_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended)
     )
     if ended and topic.period_seconds:
-        ended = intersect(found.span, (_shrink_to_whole_bars(one, topic.period_seconds) for one in ended))
+        ended = intersect(found.span, (shrink_to_whole_bars(one, topic.period_seconds) for one in ended))
         found = replace(found, missing=(yield from call(partial(_missing_bars, found, ended))))
         keep = partial(_without_flat_bars, ended=ended)
     elif ended and topic.kind == FUNDING.name:
@@ -194,7 +200,7 @@ def limit_report_to_lifetime(context: ClientContext, report: Completeness, kind:
     """Return a report in which no time is missing that can have no rows: after a stated end, or not yet."""
     if not report.missing_ranges:
         return report
-    if kind.name in _ENDING_KINDS:
+    if kind.name in ENDING_KINDS:
         return _without_missing(report, (yield from read_empty_ranges(context, report.ticker, kind, report.span)))
     if kind is FUNDING and (ended := (yield from read_omitted_funding_ranges(context, report.ticker, report.span))):
         found = yield from _read_funding(context, report.ticker, report.span)
@@ -207,7 +213,7 @@ def read_empty_ranges(context: ClientContext, ticker: str, kind: Kind, span: Ran
     ended = (yield from _read_lifetime(context, ticker, is_fresh=False)).ended(span)
     if not ended:
         return []
-    return (yield from context.read(partial(_empty_ranges, ticker=ticker, kind=kind, ended=ended), timeout_s=None))
+    return (yield from context.read(partial(empty_ranges, ticker=ticker, kind=kind, ended=ended), timeout_s=None))
 
 
 def log_market_end(context: ClientContext, ticker: str, span: Range) -> Flow[None]:
@@ -220,8 +226,7 @@ def log_market_end(context: ClientContext, ticker: str, span: Range) -> Flow[Non
 def cover_holes_after_market_end(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
     """Return an inventory in which the holes after a stated end count as covered."""
     found = list(stored)
-    kinds = (BARS, FUNDING.name, *_ENDING_KINDS)
-    with_holes = {index: one for index, one in enumerate(found) if one.kind in kinds and holes_of(one)}
+    with_holes = {index: one for index, one in enumerate(found) if may_end_in_hole(one)}
     tickers = yield from possibly_ended_tickers(context, {one.ticker for one in with_holes.values()})
     for index, series in with_holes.items():
         if series.ticker in tickers:
@@ -233,19 +238,11 @@ def possibly_ended_tickers(context: ClientContext, tickers: Collection[str]) -> 
     """Return the tickers that may have been delisted or have expired: a cheap superset of those that have."""
     if len(tickers) <= _SINGLE_READS_MAX:
         return set(tickers)
-    now_ns = time.time_ns()
     try:
-        states = yield from context.read(lambda tables: tables.markets_at(now_ns), timeout_s=None)
+        found = yield from context.read(partial(possibly_ended, now_ns=time.time_ns()), timeout_s=None)
     except RelayError:
         check_time_limit()
         return set(tickers)
-    found = set()
-    first_listed_ns: dict[str, int] = {}
-    for state in states:
-        # Only a market's first and last states are read, so an end between them shows as a changed ``listed_at``.
-        is_relisted = first_listed_ns.setdefault(state.market_id, state.listed_at) != state.listed_at
-        if is_relisted or 0 < state.delisted_at <= now_ns or 0 < state.expires_at <= now_ns:
-            found.add(state.market_id)
     return found.intersection(tickers)
 
 
@@ -314,24 +311,11 @@ def _without_unpublished_time(context: ClientContext, report: Completeness, kind
     return without_tail(report, tail)
 
 
-def _empty_ranges(tables: Tables, ticker: str, kind: Kind, ended: Sequence[Range]) -> list[Range]:
-    found = []
-    for span in ended:
-        later = Range(min(span.start_ns + _LAST_TRADES_NS, span.end_ns), span.end_ns)
-        # Later trades refute the stated end, and then nothing shows when trading did end.
-        if not later or any(tables.read_runs(TICK, ticker, within=later)) or _traded_ranges(tables, ticker, [later], 0):
-            continue
-        runs, unnumbered = tables.read_runs(kind, ticker, within=span)
-        last_ns = later.start_ns if unnumbered else max((run.last_ns for run in runs), default=0)
-        found += subtract(span, [Range(0, last_ns + 1)])
-    return found
-
-
 def _read_lifetime(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_Lifetime]:
     until_s, states = context.listings.get(ticker, (0.0, ()))
     if is_fresh or time.monotonic() >= until_s:
         try:
-            states = yield from context.read(partial(_read_listing_history, ticker=ticker), timeout_s=None)
+            states = yield from context.read(partial(listing_history, ticker=ticker), timeout_s=None)
         except RelayError as error:
             check_time_limit()
             return _Lifetime(failure=str(error))
@@ -341,20 +325,10 @@ def _read_lifetime(context: ClientContext, ticker: str, *, is_fresh: bool) -> Fl
 
 def _mark_covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[StoredSeries]:
     life = yield from _read_lifetime(context, series.ticker, is_fresh=False)
-    ended = [one for one in life.ended(series.span) if holes_of(series).inside(one)]
+    ended = life.ended(series.span)
     if not ended:
         return series
-    if series.kind in _ENDING_KINDS:
-        empty = yield from read_empty_ranges(context, series.ticker, checked_stored_kind(series.kind), series.span)
-        return replace(series, covered=union([*series.covered, *intersect(series.span, empty)]))
-    empty = yield from _read_untraded_ranges(context, series.ticker, ended, series.span, series.period_seconds)
-    if series.period_seconds:
-        empty = [_shrink_to_whole_bars(one, series.period_seconds) for one in empty]
-    else:
-        empty = _ranges_without_due_funding(
-            (yield from _read_funding(context, series.ticker, series.span)).to_arrow(), empty
-        )
-    return replace(series, covered=union([*series.covered, *intersect(series.span, empty)]))
+    return (yield from context.read(partial(covered_after_end, series=series, ended=ended), timeout_s=None))
 
 
 def _read_funding(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRecords[Any]]:
@@ -364,34 +338,8 @@ def _read_funding(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
 def _read_untraded_ranges(
     context: ClientContext, ticker: str, ended: Sequence[Range], within: Range, period_seconds: int = 0
 ) -> Flow[list[Range]]:
-    """Return the part of each range after its last stored candle with trades, since an end may be postponed.
-
-    Args:
-        period_seconds: consider only candles whose period divides this one; 0 for any.
-    """
-    if not period_seconds:
-        within = Range(max(0, within.start_ns - _NEARBY_NS), min(within.end_ns + _NEARBY_NS, TIME_NS_MAX))
-    read = partial(_traded_ranges, ticker=ticker, ended=intersect(within, ended), period_seconds=period_seconds)
-    traded = yield from context.read(read, timeout_s=None)
-    return list(_subtract_all(ended, traded))
-
-
-def _traded_ranges(tables: Tables, ticker: str, ended: Sequence[Range], period_seconds: int) -> list[Range]:
-    import pyarrow.compute as pc
-
-    traded = []
-    for span in ended:
-        if periods := [one for one in tables.stored_periods(ticker, within=span) if not period_seconds % one]:
-            bars = tables.read_bars(ticker, max(periods), within=_shrink_to_whole_bars(span, max(periods)))
-            if last_ns := pc.max(_starts_ns(bars).filter(pc.invert(_is_flat(bars)))).as_py():
-                traded.append(Range(span.start_ns, last_ns + max(periods) * SECOND_NS))
-    return traded
-
-
-def _read_listing_history(tables: Tables, ticker: str) -> Sequence[Market]:
-    states = tables.market_changes(ticker)
-    # Ignore the listing of an imported ticker, since a simulated listing does not apply to imported rows.
-    return () if states and tables.is_imported(ticker) else states
+    read = partial(untraded_ranges, ticker=ticker, ended=ended, within=within, period_seconds=period_seconds)
+    return (yield from context.read(read, timeout_s=None))
 
 
 def _apply_lifetime(found: History, life: _Lifetime) -> History:
@@ -400,11 +348,11 @@ def _apply_lifetime(found: History, life: _Lifetime) -> History:
     period_ns = query.period_seconds * SECOND_NS
     span = query.wanted
     if len(bars) == query.limit:
-        span = Range(span.start_ns, _starts_ns(bars)[-1].as_py() + period_ns)
+        span = Range(span.start_ns, bar_starts_ns(bars)[-1].as_py() + period_ns)
     notes = life.notes(span)
     if ended := life.ended(span):
         found = _drop_flat_bars_after_end(
-            found, intersect(span, (_shrink_to_whole_bars(one, query.period_seconds) for one in ended))
+            found, intersect(span, (shrink_to_whole_bars(one, query.period_seconds) for one in ended))
         )
         notes += _omitted_rows_note(len(bars) - len(found), "candles without trades")
     elif not life.is_active:
@@ -457,14 +405,14 @@ def _last_traded_ns(bars: pa.Table, ended: Sequence[Range]) -> int:
     import pyarrow.compute as pc
 
     is_after = starts_in_ranges_mask(bars["start"].cast("int64"), ended)
-    return pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
+    return pc.max(bar_starts_ns(bars).filter(pc.and_not(is_after, is_flat(bars)))).as_py() or 0
 
 
 def _without_flat_bars(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
     """Return the bars, except those without trades in the ``ended`` ranges."""
     import pyarrow.compute as pc
 
-    return bars.filter(pc.invert(pc.and_(starts_in_ranges_mask(bars["start"].cast("int64"), ended), _is_flat(bars))))
+    return bars.filter(pc.invert(pc.and_(starts_in_ranges_mask(bars["start"].cast("int64"), ended), is_flat(bars))))
 
 
 def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
@@ -474,17 +422,8 @@ def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
     return rows.filter(pc.invert(starts_in_ranges_mask(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
 
 
-def _ranges_without_due_funding(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
-    """Return the ranges in which no funding was due: after each end, and from the final settlement up to it."""
-    known = list(ended)
-    for row in settlements.select(["time_ns", "interval_seconds"]).to_pylist():
-        due_ns = row["time_ns"] + (row["interval_seconds"] or 0) * SECOND_NS
-        known += [Range(row["time_ns"], one.start_ns) for one in ended if row["time_ns"] < one.start_ns <= due_ns]
-    return known
-
-
 def _clear_missing_after_end(found: R, ended: Sequence[Range]) -> R:
-    known = _ranges_without_due_funding(found.to_arrow(), ended)
+    known = ranges_without_due_funding(found.to_arrow(), ended)
     return _with_report(found, _without_missing(found.completeness, known))
 
 
@@ -528,12 +467,12 @@ def _constant_funding_warnings(tables: Tables, found: StoredRecords[Any]) -> lis
 
 
 def _flat_candle_warnings(bars: pa.Table, period_ns: int) -> list[str]:
-    if not len(bars) or not _is_flat(bars[-1:])[0].as_py():
+    if not len(bars) or not is_flat(bars[-1:])[0].as_py():
         return []
-    tail = _trailing_run(bars, _is_flat(bars))
+    tail = _trailing_run(bars, is_flat(bars))
     if len(tail) * period_ns <= _FLAT_NS_MIN and not len(tail) == len(bars) >= _REPEATS_MIN:
         return []
-    since = format_ns(_starts_ns(tail)[0].as_py())
+    since = format_ns(bar_starts_ns(tail)[0].as_py())
     return [f"may have ended: its {len(tail):,} candles from {since} on are flat and have no trades"]
 
 
@@ -541,25 +480,6 @@ def _trailing_run(rows: pa.Table, mask: pa.ChunkedArray) -> pa.Table:
     """Return the trailing run of rows for which the mask is true."""
     [others] = (~mask.to_numpy()).nonzero()
     return rows.slice(others[-1] + 1) if len(others) else rows
-
-
-def _is_flat(bars: pa.Table) -> pa.ChunkedArray:
-    import pyarrow.compute as pc
-
-    has_no_volume = pc.equal(pc.sign(pc.coalesce(bars["volume"], bars["quote_volume"])), 0)
-    has_no_trades = pc.equal(bars["trades"].fill_null(0), 0)
-    return pc.and_(pc.and_(has_no_volume, has_no_trades), pc.equal(bars["high"], bars["low"])).fill_null(False)
-
-
-def _starts_ns(bars: pa.Table) -> pa.ChunkedArray:
-    import pyarrow.compute as pc
-
-    return pc.multiply(bars["start"].cast("int64"), 1_000)
-
-
-def _shrink_to_whole_bars(span: Range, period_seconds: int) -> Range:
-    start_ns = align_up_ns(span.start_ns, period_seconds)
-    return Range(start_ns, max(start_ns, align_down_ns(span.end_ns, period_seconds)))
 
 
 def _subtract_all(ranges: Iterable[Range], others: Sequence[Range]) -> tuple[Range, ...]:

@@ -52,7 +52,8 @@ def spool_records(
     context: ClientContext, kind: Kind, report: Completeness, span: Range, *, after_end: bool = False
 ) -> Flow[StoredRows]:
     """Buffer the rows that ``Client.records`` would return. ``report`` is the completeness of the range."""
-    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+    from relay.tables.read.quote_times import with_exchange_times
+    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock
 
     ticker = report.ticker
     reply = yield from context.fetch_probe_reply(timeout_s=None)

@@ -54,7 +54,8 @@ def batches_with_quote_clock(
         if clock == "exchange":
             raise SettingsError(f'expected quotes for clock="exchange", got {batches.topic}; leave clock out')
         return batches
-    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+    from relay.tables.read.quote_times import with_exchange_times
+    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock
 
     if clock == "exchange":
         batches = yield from _batches_by_exchange_time(context, ticker, batches.span, batches.completeness)
@@ -81,7 +82,8 @@ def _apply_clock(
 ) -> Flow[StoredRecords[Any]]:
     if found.kind is not QUOTE:
         return found
-    from relay_client.stored.quotes.exchange_times import exchange_clock, with_exchange_times
+    from relay.tables.read.quote_times import with_exchange_times
+    from relay_client.stored.quotes.exchange_times import exchange_clock
 
     if clock == "exchange":
         batches = yield from _batches_by_exchange_time(context, found.ticker, found.span, found.completeness)
@@ -102,8 +104,9 @@ def _batches_by_exchange_time(
     Args:
         undated: the report on the clock of the stored rows, whose least grade is kept.
     """
+    from relay.tables.read.quote_times import with_exchange_times
     from relay_client.stored.quotes.dated_rows import IS_ESTIMATED, DatedRows
-    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock
 
     reply = yield from context.fetch_probe_reply(timeout_s=None)
     pages = RecordPages(context, reply, QUOTE)

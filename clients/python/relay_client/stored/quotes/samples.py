@@ -76,7 +76,7 @@ def _sample_quote_rows(
 
     from relay.model.kinds.storage import STORED_TIME
     from relay.tables.read.quote_joins import mid_prices, quotes_at
-    from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS, with_exchange_times
+    from relay.tables.read.quote_times import CLOCK_COLUMNS, with_exchange_times
 
     times = np.array(wanted, np.int64)
     if clock == "receipt":
