@@ -1,1 +1,1 @@
-"""Batch jobs in Spark SQL over the stored ticks: rebuilding bars, and auditing them against candles."""
+"""Batch work on the stored rows, which the commands of ``relay job`` and the library ``spark_jobs.lake`` share."""

@@ -1,4 +1,4 @@
-"""``relay job across``: the SDK's comparison of an asset's markets, with a task for each asset and day."""
+"""The SDK's comparison of an asset's markets, with a task for each asset and day."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from relay.model.books.samples import grid_of
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range, intersect
 from relay.tables.assets.frames import market_rows
+from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.notices import grid_notices
 from relay.tables.assets.plan import AssetPlan, AssetReads
 from relay.tables.assets.sampling import sample_asset
@@ -20,7 +21,7 @@ from relay.tables.assets.totals import all_total_rows
 from relay.tables.pinned import PinnedTables, open_pinned
 from spark_jobs.batch.shards import Counts, OutputFolder
 
-__all__ = ["AcrossJob", "AssetShard"]
+__all__ = ["AcrossJob", "AssetShard", "asset_times"]
 
 _SHARD_ROWS_MAX = 500_000
 
@@ -34,28 +35,36 @@ class AssetShard(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AcrossJob:
-    """Writes the folders ``samples`` and ``totals``. The plans are made once, so all days have the same markets."""
+    """Samples the markets of some assets. The plans are made once, so all days have the same markets."""
 
     tables: PinnedTables
     plans: list[AssetPlan]
-    output: OutputFolder
 
     def shards(self, within: Range, every_ns: int) -> Iterator[AssetShard]:
         """Yield the tasks for the stored part of a range."""
         for index, plan in enumerate(self.plans):
-            count = max(1, min(DAY_NS // every_ns, _SHARD_ROWS_MAX // len(plan.markets)))
-            for span in intersect(within, [plan.stored]):
-                times = grid_of(span, every_ns)
-                yield from (AssetShard(index, times[start : start + count]) for start in range(0, len(times), count))
+            yield from (AssetShard(index, times) for times in asset_times(plan, within, every_ns))
 
-    def run(self, shard: AssetShard) -> tuple[Counts, list[str]]:
-        """Write a task's files. Return its asset and counts, and its notices."""
-        plan = self.plans[shard.plan]
+    def grid(self, shard: AssetShard) -> AssetGrid:
+        """Return the values of a task's markets and times."""
         with closing(open_pinned(self.tables)) as tables:
-            grid = sample_asset(AssetReads(tables), plan, shard.times)
+            return sample_asset(AssetReads(tables), self.plans[shard.plan], shard.times)
+
+    def write(self, output: OutputFolder, shard: AssetShard) -> tuple[Counts, list[str]]:
+        """Write a task's files into the folders ``samples`` and ``totals``. Return its counts and notices."""
+        plan = self.plans[shard.plan]
+        grid = self.grid(shard)
         samples = market_rows(grid)
         for name, rows in {"samples": samples, "totals": all_total_rows(grid)}.items():
-            folder = replace(self.output, folder=self.output.folder and f"{self.output.folder}/{name}")
+            folder = replace(output, folder=output.folder and f"{output.folder}/{name}")
             folder.write(plan.query.asset, shard.times.start, [rows])
         incomplete = int((pc.list_value_length(samples["missing"]).to_numpy() > 0).sum())
         return (plan.query.asset, {"samples": len(samples), "with_missing_values": incomplete}), grid_notices(grid)
+
+
+def asset_times(plan: AssetPlan, within: Range, every_ns: int) -> Iterator[range]:
+    """Yield the times of each task, for the part of a range in which an asset is stored."""
+    count = max(1, min(DAY_NS // every_ns, _SHARD_ROWS_MAX // len(plan.markets)))
+    for span in intersect(within, [plan.stored]):
+        times = grid_of(span, every_ns)
+        yield from (times[start : start + count] for start in range(0, len(times), count))

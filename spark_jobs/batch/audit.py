@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 import pyarrow as pa
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
 from relay.model.candles.comparison import BarPair
@@ -18,9 +19,9 @@ from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE
 from relay.tables.verify.bar_pairs import disputed_starts
 from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
 from spark_jobs.batch.selection import BarSelection
-from spark_jobs.batch.tick_sums import bars_from_ticks
+from spark_jobs.batch.tick_sums import RebuiltBars, bars_from_ticks
 
-__all__ = ["DISAGREEMENTS", "VERDICTS", "AuditReport", "audit"]
+__all__ = ["DISAGREEMENTS", "VERDICTS", "AuditReport", "ComparedBars", "audit", "compare_bars"]
 
 DISAGREEMENTS = ("different", "no_ticks", "no_candle")
 VERDICTS = ("equal", *DISAGREEMENTS, "in_gap", "not_fetched")
@@ -39,7 +40,8 @@ pairs AS (
 ),
 covered AS (SELECT ticker, flatten(collect_list(covered)) AS ranges FROM {coverage} GROUP BY ticker),
 gaps AS (SELECT ticker, collect_list(struct(from_ns, to_ns)) AS spans FROM {gaps} GROUP BY ticker)
-SELECT /*+ BROADCAST(covered, gaps) */ ticker, string(date(start)) AS day, start_ns, ticks, candle,
+SELECT /*+ BROADCAST(covered, gaps) */ ticker, string(date_from_unix_date(int(start_ns DIV 86400000000000))) AS day,
+  start_ns, ticks, candle,
   CASE WHEN coalesce(incomplete, exists(spans, g -> g.from_ns < start_ns + :period_ns AND g.to_ns >= start_ns))
          THEN 'in_gap'
        WHEN ticks IS NULL THEN 'no_ticks'
@@ -67,22 +69,29 @@ class AuditReport(NamedTuple):
     disagreements: list[dict[str, Any]]
 
 
-def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> AuditReport:
-    """Compare bars with candles as ``relay verify`` does, from each ticker's first to its last selected tick.
+class ComparedBars(NamedTuple):
+    """Bars from ticks beside the exchange's candles.
 
-    Args:
-        limit: how many disagreements are listed; all are counted.
+    Attributes:
+        verdicts: for each bar ``ticker``, ``day``, ``start_ns``, the structs ``ticks`` and ``candle``, and ``verdict``.
+        gaps: the gaps that were not filled.
     """
+
+    verdicts: DataFrame
+    gaps: list[dict[str, Any]]
+
+
+def compare_bars(selection: BarSelection, rebuilt: RebuiltBars, tables: PinnedTables) -> ComparedBars:
+    """Compare bars with candles as ``relay verify`` does, from each ticker's first to its last selected tick."""
     session = selection.session
-    (buckets, timelines) = bars_from_ticks(selection)
-    gaps = list(_unfilled_gap_rows(timelines, selection.within))
+    gaps = list(_unfilled_gap_rows(rebuilt.gaps, selection.within))
     pairs = session.sql(
         _VERDICTS,
         {"period_ns": selection.period_seconds * SECOND_NS},
         # Read coverage before candles, so that every covered candle is visible.
         coverage=selection.rows(COVERAGE_TABLE).where(f.col("period_seconds") == selection.period_seconds),
         ohlc=selection.bars(OHLC_TABLE),
-        buckets=buckets.persist(),
+        buckets=rebuilt.buckets,
         gaps=session.createDataFrame(pa.Table.from_pylist(gaps, _GAPS)),
     )
     period_seconds = selection.period_seconds
@@ -90,7 +99,19 @@ def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> Audit
     def compare(rows: pa.Table) -> pa.Table:
         return _mark_agreeing_bars(rows, tables, period_seconds)
 
-    verdicts = pairs.groupBy("ticker", "day").applyInArrow(compare, pairs.schema).persist()
+    return ComparedBars(pairs.groupBy("ticker", "day").applyInArrow(compare, pairs.schema), gaps)
+
+
+def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> AuditReport:
+    """Count the verdicts of :func:`compare_bars`.
+
+    Args:
+        limit: how many disagreements are listed; all are counted.
+    """
+    rebuilt = bars_from_ticks(selection)
+    buckets = rebuilt.buckets.persist()
+    verdicts, gaps = compare_bars(selection, rebuilt, tables)
+    verdicts.persist()
     try:
         counts = [f.count_if(f.col("verdict") == verdict).alias(verdict) for verdict in VERDICTS]
         days = sorted(verdicts.groupBy("ticker", "day").agg(*counts).collect())

@@ -1,22 +1,22 @@
-"""``relay job book-bars`` and ``sample-books``: one task for each ticker and hour, which starts at a checkpoint."""
+"""Bars and samples of books: one task for each ticker and hour, which starts at a checkpoint."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import pyarrow as pa
 
-from relay.model.books.bars import bar_table
+from relay.model.books.bars import BOOK_BAR_COLUMNS, bar_table
 from relay.model.books.confirmation import StoredQuotes
 from relay.model.books.journal import CHECKPOINT_NS
 from relay.model.books.samples import grid_of, sample_table
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import HOUR_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range
+from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.bulk import SeriesView
-from spark_jobs.batch.shards import Counts, OutputFolder
 
 __all__ = ["BookJob", "BookShard"]
 
@@ -42,11 +42,17 @@ class BookJob:
     """
 
     view: SeriesView
-    output: OutputFolder
     period_seconds: int = 0
     every_ns: int = 0
     depth: int = 0
     quotes: SeriesView | None = None
+
+    @property
+    def columns(self) -> pa.Schema:
+        """The columns of the rows."""
+        if self.period_seconds:
+            return BOOK_BAR_COLUMNS
+        return sample_table(SeriesSnapshot(None, BOOK.storage).pages_of(""), "", [], self.depth).schema
 
     def shards(self, tickers: Sequence[str], within: Range) -> list[BookShard]:
         """Return the tasks for the hours that have stored rows. Empty ``tickers`` selects all."""
@@ -70,8 +76,8 @@ class BookJob:
                 ]
         return shards
 
-    def run(self, shard: BookShard) -> Counts:
-        """Write a shard's file, and return its ticker and counts."""
+    def rows(self, shard: BookShard) -> Iterator[pa.Table]:
+        """Yield a shard's bars or samples."""
         snapshot = self.view.snapshot()
         (ticker, span) = shard
 
@@ -80,14 +86,16 @@ class BookJob:
 
         quotes = None if self.quotes is None else StoredQuotes(self.quotes.snapshot().pages_of(ticker))
         if self.period_seconds:
-            rows = bar_table(read, ticker, span, self.period_seconds, quotes)
-            gaps = sum(seconds < self.period_seconds for seconds in rows["valid_seconds"].to_pylist())
-            counts = {"bars": len(rows), "with_gaps": gaps}
+            yield bar_table(read, ticker, span, self.period_seconds, quotes)
         else:
-            rows = sample_table(read, ticker, grid_of(span, self.every_ns), self.depth, quotes=quotes)
-            counts = {"samples": len(rows), "in_gaps": rows["is_valid"].to_pylist().count(False)}
-        self.output.write(ticker, span.start_ns, [rows])
-        return ticker, counts
+            yield sample_table(read, ticker, grid_of(span, self.every_ns), self.depth, quotes=quotes)
+
+    def count(self, rows: pa.Table) -> dict[str, int]:
+        """Return what the command reports of some rows."""
+        if self.period_seconds:
+            gaps = sum(seconds < self.period_seconds for seconds in rows["valid_seconds"].to_pylist())
+            return {"bars": len(rows), "with_gaps": gaps}
+        return {"samples": len(rows), "in_gaps": rows["is_valid"].to_pylist().count(False)}
 
     def _stored_ranges(self, tickers: Sequence[str], within: Range) -> dict[str, list[Range]]:
         snapshot = self.view.snapshot()

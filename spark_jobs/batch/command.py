@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from fnmatch import fnmatchcase
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any, TypeVar
@@ -22,36 +23,39 @@ from rich.text import Text
 
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
-from relay.model.kinds.kind import Kind
-from relay.model.kinds.registry import BOOK, QUOTE, TICK
-from relay.model.periods import align_up_ns, format_period, parse_period
+from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.model.research_arguments import checked_markouts, checked_size
-from relay.model.tickers import check_ticker_pattern, parse_ticker
+from relay.model.tickers import parse_ticker
 from relay.model.time_arguments import parse_interval_ns
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.observability.console import table_console
-from relay.tables.assets.plan import plan_asset
 from relay.tables.assets.query import AssetQuery, parse_included
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.filters import stored_time
 from relay.tables.pinned import open_pinned, pin_tables
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.quote_joins import QuoteJoin
-from relay.tables.reader import open_tables
 from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.store.bulk import SeriesView, warehouse_properties
 from relay.tables.verify.headlines import format_verdict_summary
 from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.verdicts import VerifiedDay
-from spark_jobs.batch.assets import AcrossJob
+from spark_jobs.batch.arguments import bar_range, ticker_pattern
 from spark_jobs.batch.audit import audit
-from spark_jobs.batch.books import BookJob
+from spark_jobs.batch.plans import (
+    PARTITIONS_MAX,
+    SeriesPlan,
+    pinned_view,
+    plan_across,
+    plan_book_bars,
+    plan_book_samples,
+    plan_quoted_trades,
+    plan_trade_bars,
+)
 from spark_jobs.batch.rebuild import ExclusiveBarPublisher, acquire_exclusive_publisher, rebuild_bars
-from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, plan_join_shards, traded_times
 from spark_jobs.batch.selection import BarSelection, check_selected_files_intact
-from spark_jobs.batch.shards import Counts, OutputFolder, sum_counts_by_ticker
+from spark_jobs.batch.shards import OutputFolder, sum_counts_by_ticker
 from spark_jobs.runtime.session import explain_jvm_crashes, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify.daily_files import open_archives
@@ -63,8 +67,6 @@ __all__ = ["BatchOptions", "run_batch_job"]
 
 _STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
 _STORE_TIMEOUT_S = 60
-_PARTITIONS_MAX = 10_000
-"""The most Spark partitions of a job. The driver tracks each, and a year of all markets has a million shards."""
 T = TypeVar("T")
 R = TypeVar("R")
 _Report = Mapping[str, Sequence[Mapping[str, Any]]]
@@ -156,16 +158,11 @@ def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     is_bars = name == "book-bars"
     tickers, period, within = _parse_bar_selection(options) if is_bars else _parse_time_selection(options)
     folder = _new_output_folder_uri(options.output)
-    sampling = (0, 0) if is_bars else (parse_interval_ns(options.every), options.depth)
-    view = _pinned_view(settings, BOOK)
-    quotes = None
-    # The quotes table is optional for book jobs.
-    with suppress(SettingsError):
-        quotes = _pinned_view(settings, QUOTE)
-    job = BookJob(view, OutputFolder(folder, view.properties), period, *sampling, quotes=quotes)
-    with storage_errors("reading market.books"):
-        shards = job.shards(tickers, within)
-    rows = _run_shards_on_executors(name, settings, job.run, shards, job.output)
+    if is_bars:
+        plan = plan_book_bars(settings.tables(), tickers, within, period)
+    else:
+        plan = plan_book_samples(settings.tables(), tickers, within, parse_interval_ns(options.every), options.depth)
+    rows = _write_shards(name, settings, plan, folder)
     missing = sorted(set(tickers) - {row["ticker"] for row in rows})
     _report_files({"bars" if is_bars else "samples": rows}, options, "book", missing)
     return 0
@@ -173,21 +170,15 @@ def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> in
 
 def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
     _, _, within = _parse_time_selection(replace(options, tickers=()))
-    patterns = [_parse_ticker_pattern(text) for text in options.tickers]
+    patterns = [ticker_pattern(text) for text in options.tickers]
     folder = _new_output_folder_uri(options.output)
     join = QuoteJoin(with_quote=True, markouts=checked_markouts(options.markouts), mid_of=_mid_ticker(options))
     sizing = _parse_bar_size_options(options) if name == "trade-bars" else None
-    with closing(open_tables(settings.tables())) as tables:
-        traded = traded_times(tables, patterns or ["*"], within)
-        shards = plan_join_shards(tables, traded, join) if sizing is None else bar_shards(tables, traded, within)
-    trades = _pinned_view(settings, TICK)
-    output = OutputFolder(folder, trades.properties)
-    job = (
-        JoinJob(trades, _pinned_view(settings, QUOTE), output, join, _pinned_view(settings, BOOK))
-        if sizing is None
-        else TradeBarsJob(trades, output, *sizing)
-    )
-    rows = _run_shards_on_executors(name, settings, job.run, shards, output)
+    if sizing is None:
+        plan = plan_quoted_trades(settings.tables(), patterns or ["*"], within, join)
+    else:
+        plan = plan_trade_bars(settings.tables(), patterns or ["*"], within, *sizing)
+    rows = _write_shards(name, settings, plan, folder)
     missing = [one for one in patterns if not any(fnmatchcase(str(row["ticker"]), one) for row in rows)]
     _report_files({"trades" if sizing is None else "bars": rows}, options, "trade", missing)
     return 0
@@ -197,11 +188,9 @@ def _run_across_job(settings: JobSettings, options: BatchOptions) -> int:
     _, _, within = _parse_time_selection(replace(options, tickers=()))
     queries = _parse_asset_queries(options)
     every_ns = parse_interval_ns(options.every)
-    output = OutputFolder(_new_output_folder_uri(options.output), _pinned_view(settings, TICK).properties)
-    pinned = pin_tables(settings.tables())
-    with closing(open_pinned(pinned)) as tables:
-        job = AcrossJob(pinned, [plan_asset(tables, query, within) for query in queries], output)
-    results = _map_in_spark("across", settings, job.run, list(job.shards(within, every_ns)))
+    output = OutputFolder(_new_output_folder_uri(options.output), pinned_view(settings.tables(), TICK).properties)
+    job = plan_across(settings.tables(), queries, within)
+    results = _map_in_spark("across", settings, partial(job.write, output), list(job.shards(within, every_ns)))
     if results:
         output.finish()
     for notice in dict.fromkeys(notice for _, notices in results for notice in notices):
@@ -216,15 +205,13 @@ def _parse_asset_queries(options: BatchOptions) -> list[AssetQuery]:
         raise SettingsError("expected --asset for across, such as --asset BTC, and only one with --include")
     shared = {name: getattr(options, name) for name in ("quote", "depth_bps", "funding_period", "clock", "exclude")}
     queries = (AssetQuery.of(asset, include=parse_included(options.include), **shared) for asset in options.assets)
-    allowed = tuple(map(_parse_ticker_pattern, options.tickers)) or ("*",)
+    allowed = tuple(map(ticker_pattern, options.tickers)) or ("*",)
     return list({query.asset: replace(query, allowed=allowed) for query in queries}.values())
 
 
 def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
     _, _, within = _parse_time_selection(replace(options, tickers=()))
-    shards = plan_verify_shards(
-        settings.tables(), [_parse_ticker_pattern(text) for text in options.tickers] or ["*"], within
-    )
+    shards = plan_verify_shards(settings.tables(), [ticker_pattern(text) for text in options.tickers] or ["*"], within)
     job = VerifyJob(pin_tables(settings.tables()))
     verdicts = sorted(
         chain.from_iterable(_map_in_spark("verify", settings, job.run, shards)), key=lambda one: one.ticker
@@ -262,15 +249,6 @@ def _verdict_row(day: VerifiedDay) -> dict[str, object]:
     }
 
 
-def _parse_ticker_pattern(text: str) -> str:
-    """Return a checked ticker pattern. As in the SDK, ``*/USDT`` without an exchange matches every exchange."""
-    try:
-        pattern = check_ticker_pattern(text)
-    except PeerError as error:
-        raise SettingsError(str(error)) from error
-    return pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
-
-
 def _mid_ticker(options: BatchOptions) -> str | None:
     if options.mid_of is None:
         return None
@@ -288,20 +266,11 @@ def _parse_bar_size_options(options: BatchOptions) -> tuple[BarMeasure, Decimal]
     return options.by, checked_size("--size", options.size, is_whole=options.by == "count")
 
 
-def _pinned_view(settings: JobSettings, kind: Kind) -> SeriesView:
-    name = kind.storage.table
-    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors(f"opening market.{name}"):
-        if (table := open_table(catalog.current(), name)) is None:
-            raise SettingsError(f"the catalog has no table market.{name}; name the platform's folder with --data")
-        return SeriesView(name, table.metadata, warehouse_properties(table), "", 0)
-
-
-def _run_shards_on_executors(
-    name: str, settings: JobSettings, task: Callable[[T], Counts], shards: Sequence[T], output: OutputFolder
-) -> list[dict[str, object]]:
-    if not shards:
+def _write_shards(name: str, settings: JobSettings, plan: SeriesPlan, folder: str | None) -> list[dict[str, object]]:
+    if not plan.shards:
         return []
-    results = _map_in_spark(name, settings, task, shards)
+    output = OutputFolder(folder, plan.store_properties)
+    results = _map_in_spark(name, settings, partial(output.write_shard, plan.job), plan.shards)
     output.finish()
     return sum_counts_by_ticker(results)
 
@@ -312,7 +281,7 @@ def _map_in_spark(name: str, settings: JobSettings, task: Callable[[T], R], shar
     with _spark_errors(name), ExitStack() as opened:
         session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
         opened.callback(session.stop)
-        spread = session.sparkContext.parallelize(shards, min(len(shards), _PARTITIONS_MAX))
+        spread = session.sparkContext.parallelize(shards, min(len(shards), PARTITIONS_MAX))
         return list(spread.map(task).collect())
 
 
@@ -376,19 +345,7 @@ def _parse_time_selection(options: BatchOptions) -> tuple[tuple[str, ...], int, 
 def _parse_bar_selection(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
     """Return tickers, period and the buckets that start in the given range."""
     tickers, _, given = _parse_time_selection(options)
-    start_ns = given.start_ns
-    end_ns = given.end_ns
-    try:
-        period = parse_period(options.period)
-    except PeerError as error:
-        raise SettingsError(str(error)) from error
-    within = Range(align_up_ns(start_ns, period), align_up_ns(end_ns, period))
-    if not within:
-        raise SettingsError(
-            f"no {format_period(period)} bar starts between --start and --end; the next one starts at "
-            f"{stored_time(within.start_ns).isoformat()}. Widen the range or shorten --period"
-        )
-    return tickers, period, within
+    return tickers, *bar_range(options.period, given, prefix="--")
 
 
 def _parse_time_option(option: str, text: str | None, default: int) -> int:

@@ -1,8 +1,7 @@
-"""``relay job join-quotes`` and ``trade-bars``: the SDK's functions, on executors that read the files themselves."""
+"""Trades with quotes, and bars by size: the SDK's functions, on executors that read the files themselves."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -22,12 +21,11 @@ from relay.tables.read.missing import missing, read_evidence
 from relay.tables.read.quote_joins import QuoteJoin, QuoteLookup, QuoteSources
 from relay.tables.read.rows_before import Times
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.rows.sized_bars import BarMeasure, sized_bars
+from relay.tables.rows.sized_bars import SIZED_BAR_COLUMNS, BarMeasure, sized_bars
 from relay.tables.rows.trade_sums import TRADE_COLUMNS
 from relay.tables.store.bulk import SeriesView
-from spark_jobs.batch.shards import Counts, OutputFolder
 
-__all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "plan_join_shards", "traded_times"]
+__all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "plan_join_shards", "quote_sources", "traded_times"]
 
 _PAGE_ROWS = 250_000
 
@@ -53,43 +51,39 @@ class JoinJob:
 
     trades: SeriesView
     quotes: SeriesView
-    output: OutputFolder
     join: QuoteJoin
     books: SeriesView | None = None
 
-    def run(self, shard: TradeShard) -> Counts:
-        """Write a shard's file, and return its ticker and counts."""
-        counts = Counter[str]()
-        self.output.write(shard.ticker, shard.span.start_ns, self._trades_with_quotes(shard, counts))
-        return shard.ticker, counts
+    @property
+    def columns(self) -> pa.Schema:
+        """The columns of the rows."""
+        return pa.schema([*TICK.storage.columns, *self.join.columns])
 
-    def _trades_with_quotes(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
+    def rows(self, shard: TradeShard) -> Iterator[pa.Table]:
+        """Yield a shard's trades with the added columns."""
         sources: list[QuoteSources] = []
         markets = [shard]
         if self.join.mid_of:
             markets.append(TradeShard(self.join.mid_of, shard.span, shard.mid_spans))
         for trades in _read_nonempty_pages(self.trades.snapshot(), shard, TICK.storage.columns):
             sources = sources or list(map(self._sources, markets))
-            rows = self.join.apply(trades, *sources)
-            known = rows["quote_clock"]
-            if self.join.mid_of:
-                # Count by the quote's prices, because quote_clock is also set if only the mid_of market has prices.
-                known = rows["bid_price"].fill_null(rows["ask_price"])
-                counts.update(without_mid=len(rows) - len(rows.select(list(self.join.markouts)).drop_null()))
-            counts.update(trades=len(rows), without_quote=known.null_count)
-            yield rows.cast(pa.schema([*TICK.storage.columns, *self.join.columns]))
+            yield self.join.apply(trades, *sources).cast(self.columns)
+
+    def count(self, rows: pa.Table) -> dict[str, int]:
+        """Return what the command reports of some rows."""
+        if not self.join.mid_of:
+            return {"trades": len(rows), "without_quote": rows["quote_clock"].null_count}
+        # Count by the quote's prices, because quote_clock is also set if only the mid_of market has prices.
+        known = rows["bid_price"].fill_null(rows["ask_price"])
+        without_mid = len(rows) - len(rows.select(list(self.join.markouts)).drop_null())
+        return {"without_mid": without_mid, "trades": len(rows), "without_quote": known.null_count}
 
     def _sources(self, shard: TradeShard) -> QuoteSources:
         quotes = self.quotes.snapshot()
-
-        def quotes_before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
-            return quotes.before(shard.ticker, within, times, _PAGE_ROWS, _schema_for_columns(QUOTE, names))
-
+        books = self.books.snapshot() if self.books else SeriesSnapshot(None, BOOK.storage)
         near = self.join.quote_span(shard.span)
-        lookup = QuoteLookup(quotes_before, subtract(near, _missing_ranges(quotes, QUOTE, shard, near)))
-        books = (self.books.snapshot() if self.books else SeriesSnapshot(None, BOOK.storage)).pages_of(shard.ticker)
-        clock = ExchangeClock(self.trades.snapshot().pages_of(shard.ticker), books, quotes.pages_of(shard.ticker))
-        return QuoteSources(lookup, clock, books)
+        proved = subtract(near, _missing_ranges(quotes, QUOTE, shard, near))
+        return quote_sources(shard.ticker, proved, trades=self.trades.snapshot(), quotes=quotes, books=books)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,24 +91,37 @@ class TradeBarsJob:
     """Makes bars by count, amount or value."""
 
     trades: SeriesView
-    output: OutputFolder
     by: BarMeasure
     size: Decimal
 
-    def run(self, shard: TradeShard) -> Counts:
-        """Write a ticker's file, and return the ticker and its counts."""
-        counts = Counter[str]()
-        self.output.write(shard.ticker, shard.span.start_ns, self._bars(shard, counts))
-        return shard.ticker, counts
+    @property
+    def columns(self) -> pa.Schema:
+        """The columns of the bars."""
+        return SIZED_BAR_COLUMNS
 
-    def _bars(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
+    def rows(self, shard: TradeShard) -> Iterator[pa.Table]:
+        """Yield a ticker's bars."""
         snapshot = self.trades.snapshot()
         holes = _missing_ranges(snapshot, TICK, shard, shard.span)
         trades = _read_nonempty_pages(snapshot, shard, _schema_for_columns(TICK, TRADE_COLUMNS))
-        for bars in sized_bars(shard.ticker, trades, by=self.by, size=self.size, missing=holes):
-            at_holes = pc.sum(pc.equal(bars["closed_by"], "hole")).as_py()
-            counts.update(bars=len(bars), ended_by_hole=at_holes, incomplete=pc.sum(bars["incomplete"]).as_py())
-            yield bars
+        yield from sized_bars(shard.ticker, trades, by=self.by, size=self.size, missing=holes)
+
+    def count(self, rows: pa.Table) -> dict[str, int]:
+        """Return what the command reports of some bars."""
+        at_holes = pc.sum(pc.equal(rows["closed_by"], "hole")).as_py()
+        return {"bars": len(rows), "ended_by_hole": at_holes, "incomplete": pc.sum(rows["incomplete"]).as_py()}
+
+
+def quote_sources(
+    ticker: str, proved: Sequence[Range], *, trades: SeriesSnapshot, quotes: SeriesSnapshot, books: SeriesSnapshot
+) -> QuoteSources:
+    """Return what a join reads of a market, given the time in which its quotes are complete."""
+
+    def quotes_before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
+        return quotes.before(ticker, within, times, _PAGE_ROWS, _schema_for_columns(QUOTE, names))
+
+    clock = ExchangeClock(trades.pages_of(ticker), books.pages_of(ticker), quotes.pages_of(ticker))
+    return QuoteSources(QuoteLookup(quotes_before, proved), clock, books.pages_of(ticker))
 
 
 def traded_times(tables: FeedReads, patterns: Iterable[str], within: Range) -> dict[str, Range]:

@@ -1,11 +1,12 @@
-"""Shared parts of the batch jobs that read a series on executors and write one Parquet file per task."""
+"""Jobs that read a series shard by shard on executors, and the folder that gets a Parquet file for each shard."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from typing import Any, Protocol
 from urllib.parse import quote
 
 import pyarrow as pa
@@ -13,10 +14,24 @@ import pyarrow.parquet as pq
 
 from relay.tables.iceberg.files import file_system
 
-__all__ = ["Counts", "OutputFolder", "sum_counts_by_ticker"]
+__all__ = ["Counts", "OutputFolder", "SeriesJob", "sum_counts_by_ticker"]
 
 Counts = tuple[str, dict[str, int]]
 """A task's ticker, and what it has counted."""
+
+
+class SeriesJob(Protocol):
+    """Computes the rows of a shard, which has a ``ticker`` and a ``span``. It can be sent to an executor."""
+
+    @property
+    def columns(self) -> pa.Schema:
+        """The columns of the rows."""
+
+    def rows(self, shard: Any) -> Iterator[pa.Table]:
+        """Yield a shard's rows in the order of time."""
+
+    def count(self, rows: pa.Table) -> dict[str, int]:
+        """Return what a command reports of some rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +40,18 @@ class OutputFolder:
 
     folder: str | None
     properties: dict[str, str]
+
+    def write_shard(self, job: SeriesJob, shard: Any) -> Counts:
+        """Write a shard's file, and return its ticker and counts."""
+        counts = Counter[str]()
+
+        def counted() -> Iterator[pa.Table]:
+            for rows in job.rows(shard):
+                counts.update(job.count(rows))
+                yield rows
+
+        self.write(shard.ticker, shard.span.start_ns, counted())
+        return shard.ticker, counts
 
     def write(self, ticker: str, start_ns: int, tables: Iterable[pa.Table]) -> None:
         """Write a task's rows as they come, or no file if there are none. A retry overwrites the same file."""

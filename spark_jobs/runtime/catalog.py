@@ -10,7 +10,7 @@ from sqlalchemy.engine import make_url
 from relay.tables.settings import catalog_timeout_s, catalog_type_from_uri
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["spark_catalog_properties"]
+__all__ = ["is_in_s3", "spark_catalog_properties"]
 
 _JAVA_NAMES = {
     "s3.access-key-id": ("s3.access-key-id", "client.access-key-id"),
@@ -25,6 +25,11 @@ _JAVA_NAMES = {
 """Iceberg's Java property, and PyIceberg's names for it in order of precedence."""
 
 
+def is_in_s3(settings: JobSettings) -> bool:
+    """Return whether Spark needs Iceberg's S3 connector for the tables' files."""
+    return settings.warehouse.startswith(("s3://", "s3a://", "s3n://"))
+
+
 def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
     """Return the Spark settings that add the platform's catalog to a session.
 
@@ -32,14 +37,13 @@ def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
         SettingsError: the catalog address is of no known kind.
     """
     is_rest = catalog_type_from_uri(settings.catalog_uri) == "rest"
-    is_s3 = settings.warehouse.startswith(("s3://", "s3a://", "s3n://"))
     catalog = {
         "warehouse": settings.warehouse,
         "cache-enabled": "false",
         # Iceberg asks the file system for its scheme, which the local session's RawLocalFileSystem does not report.
         "hadoop.fs.file.impl": "org.apache.hadoop.fs.LocalFileSystem",
         "hadoop.fs.file.impl.disable.cache": "true",
-        **({"io-impl": "org.apache.iceberg.aws.s3.S3FileIO"} if is_s3 else {}),
+        **({"io-impl": "org.apache.iceberg.aws.s3.S3FileIO"} if is_in_s3(settings) else {}),
         **(_rest_catalog_properties(settings) if is_rest else _jdbc_catalog_properties(settings)),
         **_to_java_properties(settings.catalog_properties),
     }

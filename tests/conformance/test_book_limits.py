@@ -129,8 +129,8 @@ def test_the_routes_and_the_job_report_it(world, case, tmp_path):
     query = {"ticker": case.ticker, **TEXTS}
     for route in ("book-updates", "book-samples"):
         check(case, {route: ranges(world.http.get(f"/api/{route}", params=query).json()["missing"])})
-    job = BookJob(view_of(world, BOOK), OutputFolder(f"file://{tmp_path}", {}), 0, S, 1, view_of(world, QUOTE))
-    job.run(BookShard(case.ticker, WITHIN))
+    job = BookJob(view_of(world, BOOK), 0, S, 1, view_of(world, QUOTE))
+    OutputFolder(f"file://{tmp_path}", {}).write_shard(job, BookShard(case.ticker, WITHIN))
     check_seconds(case, pq.read_table(tmp_path)["is_valid"].to_pylist())
 
 

@@ -364,9 +364,9 @@ def view_of(world, kind):
 
 @pytest.mark.parametrize("case", BOOKS, ids=lambda case: case.topic)
 def test_the_job_that_samples_books(world, case, tmp_path):
-    job = BookJob(view_of(world, BOOK), OutputFolder(f"file://{tmp_path}", {}), every_ns=S, depth=1)
+    job = BookJob(view_of(world, BOOK), every_ns=S, depth=1)
     for shard in job.shards([case.ticker], WITHIN):
-        job.run(shard)
+        OutputFolder(f"file://{tmp_path}", {}).write_shard(job, shard)
     check_seconds(case, pq.read_table(tmp_path)["is_valid"].to_pylist())
 
 
@@ -374,12 +374,12 @@ def test_the_jobs_on_trades(world, tmp_path):
     ticker = TRADES.ticker
     trades = view_of(world, TICK)
     [shard] = bar_shards(world.lake, [ticker], WITHIN)
-    TradeBarsJob(trades, OutputFolder(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)
+    OutputFolder(f"file://{tmp_path}/bars", {}).write_shard(TradeBarsJob(trades, "count", Decimal(100)), shard)
     bars = pq.read_table(tmp_path / "bars").to_pylist()
     assert [(bar["first_trade_id"] - 1, bar["last_trade_id"] - 1) for bar in bars] == [(1, 9), (15, 19), (30, 58)]
 
     join = QuoteJoin(with_quote=False, markouts={"later": S // 2})
     [shard] = plan_join_shards(world.lake, {ticker: WITHIN}, join)
-    JoinJob(trades, view_of(world, QUOTE), OutputFolder(f"file://{tmp_path}/joined", {}), join).run(shard)
+    OutputFolder(f"file://{tmp_path}/joined", {}).write_shard(JoinJob(trades, view_of(world, QUOTE), join), shard)
     rows = pq.read_table(tmp_path / "joined").to_pylist()
     assert [row["time_ns"] for row in rows if row["later"] is None] == [hole.start_ns for hole in QUOTES.missing]

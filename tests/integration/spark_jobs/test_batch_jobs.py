@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-import runpy
 import time
 from contextlib import closing
 from decimal import Decimal
@@ -30,8 +29,10 @@ from relay.tables.assets.totals import all_total_rows
 from relay.tables.reader import open_tables
 from spark_jobs.bars.messages import message_of_bar
 from spark_jobs.bars.stored_bar import bar_of_ticks, build_gap_timeline
+from spark_jobs.batch.audit import VERDICTS
 from spark_jobs.batch.command import BatchOptions, run_batch_job
 from spark_jobs.cli import command
+from spark_jobs.lake import open_lake
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from tests.support.feeds.fills import published_markets, store_markets
@@ -143,7 +144,7 @@ def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path
     assert tables.read_bars(BTC, 7, within=Range(0, starts[-1]))["revision"].to_pylist() == [0, 0, 0, 1, 0, 0]
 
 
-def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
+def test_the_audit_gives_each_bar_its_verdict(lake: Lake):
     fetched = batch(range(5))
     for candle in fetched.rows:
         candle.open = candle.high = candle.low = candle.close = 500
@@ -165,11 +166,9 @@ def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
     assert (different["ticks"]["volume"], different["candle"]["volume"]) == ("3.000000000000000001", "3")
     assert ([one["verdict"] for one in others], done.exit_code) == (["no_ticks", "no_candle"], 1)
 
-    # The example's own session is started by the cluster's end-to-end test; here its query runs in the shared one.
-    monkeypatch.setattr("pyspark.sql.SparkSession.Builder.getOrCreate", lambda _: lake.session)
-    monkeypatch.setattr("sys.argv", ["example", str(lake.folder)])
-    runpy.run_path(str(Path(__file__).resolve().parents[3] / "examples" / "spark_tables.py"))
-    assert f"|{BTC}|{day['day']}|4 " in capsys.readouterr().out
+    verdicts = open_lake(lake.folder, spark=lake.session).audit(BTC).select("verdict", "day", "candle.open").collect()
+    assert sorted(row.verdict for row in verdicts) == sorted(VERDICTS)
+    assert {(row.day, row.open) for row in verdicts} == {(day["day"], 5.0), (day["day"], None)}
 
 
 def test_the_audit_allows_for_the_conventions_of_each_exchange(lake: Lake):

@@ -18,7 +18,7 @@ def joined_by_the_job(tables, folder):
     writer = BulkWriter(tables)
     trades, quotes, books = (writer.view(kind.storage.table, "") for kind in (TICK, QUOTE, BOOK))
     for shard in plan_join_shards(lake, traded_times(lake, ["*"], Range(0, 2**62)), join):
-        JoinJob(trades, quotes, OutputFolder(f"file://{folder}", {}), join, books).run(shard)
+        OutputFolder(f"file://{folder}", {}).write_shard(JoinJob(trades, quotes, join, books), shard)
     return pq.read_table(folder).sort_by([(name, "ascending") for name in ("ticker", "time_ns", "trade_number")])
 
 

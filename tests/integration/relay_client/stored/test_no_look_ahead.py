@@ -158,7 +158,7 @@ def test_without_quotes_a_trade_gets_the_book_strictly_before_it(world, client, 
     join = QuoteJoin(with_quote=True, markouts={"mid_100ms": 100 * MS})
     trades, quotes, books = (BulkWriter(world.tables).view(kind.storage.table, "") for kind in (TICK, QUOTE, BOOK))
     for shard in plan_join_shards(tables, traded_times(tables, [BOOKED.ticker], Range(0, 2**62)), join):
-        JoinJob(trades, quotes, OutputFolder(f"file://{tmp_path}", {}), join, books).run(shard)
+        OutputFolder(f"file://{tmp_path}", {}).write_shard(JoinJob(trades, quotes, join, books), shard)
     assert pq.read_table(tmp_path).to_pylist() == rows.to_pylist()
 
 
@@ -264,9 +264,10 @@ def test_the_sdk_and_the_job_report_the_holes_of_the_other_market(world, client,
     tables = open_tables(world.tables)
     join = QuoteJoin(with_quote=True, markouts={"mid_500ms": 500 * MS}, mid_of=other)
     views = (BulkWriter(world.tables).view(kind.storage.table, "") for kind in (TICK, QUOTE))
-    job = JoinJob(*views, OutputFolder(f"file://{tmp_path}", {}), join)
+    job = JoinJob(*views, join)
+    output = OutputFolder(f"file://{tmp_path}", {})
     shards = plan_join_shards(tables, traded_times(tables, [FETCHED.ticker], Range(0, 2**62)), join)
-    assert sum(job.run(shard)[1]["without_mid"] for shard in shards) == 12
+    assert sum(output.write_shard(job, shard)[1]["without_mid"] for shard in shards) == 12
     assert pq.read_table(tmp_path).to_pylist() == client.ticks(FETCHED.ticker, **asked).to_arrow().to_pylist()
 
 

@@ -177,9 +177,9 @@ def test_the_tasks_of_the_batch_jobs_write_what_the_sdk_returns(world, client, t
     tickers = traded_times(tables, ["BTC/*"], span)
     trades, quotes, books = (BulkWriter(world.tables).view(kind.storage.table, SPOT) for kind in (TICK, QUOTE, BOOK))
     for shard in plan_join_shards(tables, tickers, join):
-        JoinJob(trades, quotes, OutputFolder(f"file://{tmp_path}/joined", {}), join, books).run(shard)
+        OutputFolder(f"file://{tmp_path}/joined", {}).write_shard(JoinJob(trades, quotes, join, books), shard)
     for shard in bar_shards(tables, tickers, span):
-        TradeBarsJob(trades, OutputFolder(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)
+        OutputFolder(f"file://{tmp_path}/bars", {}).write_shard(TradeBarsJob(trades, "count", Decimal(100)), shard)
     joined = client.ticks(SPOT, **SPAN, with_quote=True, markouts="1m").to_arrow()
     assert pq.read_table(tmp_path / "joined").to_pylist() == joined.to_pylist()
     assert pq.read_table(tmp_path / "bars") == client.trade_bars(SPOT, by="count", size=100, **SPAN).to_arrow()
