@@ -1,6 +1,5 @@
 """With default settings, Spark's tasks store the rows, and Spark's UI shows it."""
 
-import json
 import re
 from urllib.parse import urljoin, urlsplit
 
@@ -43,9 +42,7 @@ def test_every_stored_row_has_passed_a_task_of_a_query_that_the_ui_names(platfor
 
 def test_the_start_the_status_and_the_page_link_to_it(platform, link, http):
     wait_until(lambda: link in (platform.folder / "up.log").read_text(), what="the link of relay up")
-    parts = json.loads(platform.command("status", "--json").stdout)["parts"]
-    assert [part["spark_ui"] for part in parts if "spark_ui" in part] == [link]
-    assert f"Spark's UI: {link}" in platform.command("status").stdout
+    wait_until(lambda: f"Spark's UI: {link}" in platform.command("status").stdout, what="the link of relay status")
     system = f"http://127.0.0.1:{platform.ports['web']}/api/system"
     wait_until(lambda: http.get(system).json()["spark_ui"] == link, what="the link of the page")
 

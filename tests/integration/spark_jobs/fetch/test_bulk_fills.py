@@ -2,6 +2,7 @@
 
 import random
 from collections import Counter
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -100,8 +101,9 @@ def test_records_collect_only_while_many_markets_are_filled_together(fetches):
     assert not job.linger_ms
 
 
-def test_pages_collect_only_while_every_fetch_is_long_and_unfinished(fetches):
+def test_pages_collect_in_the_driver_only_while_every_fetch_is_long_and_unfinished(fetches):
     job = fetches.driven.job
+    job.spec = replace(job.spec, is_on_tasks=False)
     fetches.store(TICKERS[:1], 1, page=1, is_last=False)
     assert not job.linger_ms
     fetches.store(TICKERS[:1], 3, page=50, is_last=False)
