@@ -18,9 +18,7 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.lives import unlisted_periods
 from relay.model.ranges import Range, intersect, subtract
 from relay.model.times import TIME_NS_MAX
-from relay.tables.read.book_proofs import duplicate_row_numbers
-from relay.tables.read.exchange_clock import ExchangeClock
-from relay.tables.read.market_ends import (
+from relay.tables.market_ends import (
     bar_starts_ns,
     is_flat,
     listing_history,
@@ -28,6 +26,8 @@ from relay.tables.read.market_ends import (
     shrink_to_whole_bars,
     untraded_ranges,
 )
+from relay.tables.read.book_proofs import duplicate_row_numbers
+from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.quote_joins import ProvedTime, QuoteJoin
 from relay.tables.read.quote_times import COMPUTED_COLUMNS, with_exchange_validity, with_valid_until
 from relay.tables.read.rows_before import Times

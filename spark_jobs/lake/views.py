@@ -28,7 +28,7 @@ from relay.tables.assets.plan import AssetPlan, AssetReads, plan_asset
 from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.sampling import sample_asset
 from relay.tables.assets.totals import TOTAL_COLUMNS, all_total_rows
-from relay.tables.read.market_ends import covered_after_end, may_end_in_hole, possibly_ended
+from relay.tables.market_ends import covered_after_end, may_end_in_hole, possibly_ended
 from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.read.quote_times import COMPUTED_COLUMNS
 from relay.tables.read.range_rows import GRADES_COLUMNS, MISSING_COLUMNS, grade_rows, missing_rows

@@ -18,8 +18,7 @@ from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.market_pb2 import Market
-from relay.tables.port import StoredSeries
-from relay.tables.read.market_ends import (
+from relay.tables.market_ends import (
     ENDING_KINDS,
     bar_starts_ns,
     covered_after_end,
@@ -32,6 +31,7 @@ from relay.tables.read.market_ends import (
     shrink_to_whole_bars,
     untraded_ranges,
 )
+from relay.tables.port import StoredSeries
 from relay.tables.time_limits import check_time_limit
 from relay_client.common.arguments import checked_stored_kind, flag, whole
 from relay_client.common.flow import Flow, call
