@@ -141,6 +141,7 @@ class ConnectionState:
     drain: Drain = field(default_factory=Drain)
     freshness: ConnectionFreshness | None = None
     has_states: bool = False
+    _is_for_states: bool = False
     delay: SustainedDelayTracker = field(default_factory=SustainedDelayTracker)
     repeats_until_ns: int = 0
     _outbox: deque[bytes] = field(default_factory=deque)
@@ -182,6 +183,7 @@ class ConnectionState:
         self.opened_ns = self.active_ns = now_ns
         self.fresh = list(self.listings.values())
         self.freshness = ConnectionFreshness(now_ns, self.number) if tracks_freshness else None
+        self._is_for_states = tracks_freshness
 
     def on_frame(self, received_ns: int, now_ns: int) -> None:
         """Record the arrival of a frame."""
@@ -210,7 +212,7 @@ class ConnectionState:
         of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < STALE_NS else 0
         if self.freshness is None:
             return of_trades_ns
-        if self.books or self.has_states:
+        if self._is_for_states or self.has_states:
             return self.freshness.delay_ns
         # A pong can overtake queued trades, so their own delay still counts on a connection that is pinged.
         return max(of_trades_ns, self.freshness.delay_ns)
