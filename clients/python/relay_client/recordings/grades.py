@@ -45,9 +45,8 @@ def late_checks_notice(trades: Iterable[StoredSeries], *, added_ns: int, now_ns:
         return ""
     markets = late[0] if len(late) == 1 else f"{len(late):,} markets, such as {late[0]},"
     return (
-        f"checks are not keeping up: the trades of {markets} are mostly still only received after "
-        f"{_CHECK_DUE_MINUTES} minutes; `relay status` shows whether the jobs run, and `relay verify` whether "
-        "the candles agree"
+        f"the trades of {markets} are mostly still only received after {_CHECK_DUE_MINUTES} minutes: either the "
+        "checks are not keeping up (see `relay status`), or the candles differ from the trades (see `relay verify`)"
     )
 
 

@@ -226,7 +226,8 @@ def test_the_list_of_recordings_says_when_checks_are_not_keeping_up(world):
     world.manager.recordings = lambda _: RecordingReply(states=states)
     done = relay(world, "record", "list")
     assert "% checked" in done.stdout
-    assert f"{LATE}: checks are not keeping up" in done.stderr
+    assert f"{LATE}: the trades of" in done.stderr
+    assert "checks are not keeping up" in done.stderr
     assert KEPT_UP not in done.stderr
     late, kept_up = json.loads(relay(world, "record", "list", "--json").stdout)
     assert (bool(late["check_notice"]), kept_up["check_notice"]) == (True, "")
