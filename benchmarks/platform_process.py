@@ -30,7 +30,8 @@ def starting_platform(
     folder: Path, *, release: Mapping[str, str], settings: Mapping[str, str] | None = None
 ) -> Iterator[dict[str, str]]:
     """Like :func:`running_platform`, but yield at once."""
-    ports = {name: endpoint().rpartition(":")[2] for name in Ports.model_fields}
+    # Releases know no port for Spark's UI, and this version takes a free one by itself.
+    ports = {name: endpoint().rpartition(":")[2] for name in Ports.model_fields if name != "spark_ui"}
     environment = {f"RELAY_UP_PORTS__{name.upper()}": port for name, port in ports.items()}
     environment |= {"RELAY_UP_DATA_FOLDER": str(folder), **release, **(settings or {})}
     with running([*RELAY, "up", "--no-first-request"], log=folder.with_suffix(".log"), environment=environment):

@@ -95,7 +95,8 @@ def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
     ]
     if changes:
         raise SettingsError(f"a change of {', '.join(changes)} needs a stop; {NEEDS_A_STOP}")
-    kept = {name: request["ports"][name] for name in OPTIONAL_PORTS}
+    # A supervisor of an earlier release does not name the ports that were added since.
+    kept = {name: port for name, port in request["ports"].items() if name in OPTIONAL_PORTS}
     settings = settings.model_copy(update={"ports": settings.ports.model_copy(update=kept)})
     layout = prepare_platform_layout(settings, lambda _: None, parent_pid=parent_pid, running=request["running"])
     check_part_settings(layout.config)

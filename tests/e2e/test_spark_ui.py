@@ -1,6 +1,7 @@
 """With default settings, Spark's tasks store the rows, and Spark's UI shows it."""
 
 import re
+import tomllib
 from urllib.parse import urljoin, urlsplit
 
 import httpx
@@ -21,7 +22,8 @@ def http():
 @pytest.fixture
 def link(platform):
     platform.wait_ready()
-    return f"http://127.0.0.1:{platform.ports['spark_ui']}/StreamingQuery/"
+    config = tomllib.loads((platform.folder / "run" / "relay.toml").read_text())
+    return f"http://127.0.0.1:{config['job']['spark_ui_port']}/StreamingQuery/"
 
 
 def test_every_stored_row_has_passed_a_task_of_a_query_that_the_ui_names(platform, link, http):

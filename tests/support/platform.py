@@ -58,7 +58,8 @@ class Platform:
             (folder / "market-model").write_text("1")
         taken: set[int] = set()
         self.ports: dict[str, int] = {}
-        for name in Ports.model_fields:
+        # Releases know no port for Spark's UI, and this version takes a free one by itself.
+        for name in (name for name in Ports.model_fields if name != "spark_ui"):
             port = free_port()
             while port in taken:
                 port = free_port()

@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import psutil
 import pytest
@@ -298,3 +299,16 @@ def test_the_writer_of_the_class_archive_leaves_no_zombie(supervisor, tmp_path):
             wait_until(lambda: not psutil.pid_exists(pid), what="the writer to be reaped")
         finally:
             supervisor.request_stop()
+
+
+def test_a_supervisor_that_knows_fewer_ports_keeps_its_own_and_gets_the_default_of_the_new_one(tmp_path):
+    known = {"events": 6_001, "reader": 6_002, "reader_status": 6_003, "request": 5_559}
+    request = {"level": RESTART_LEVEL, "config": "", "replay_speed": "", "fixed": {}, "running": {}, "ports": known}
+    request["overrides"] = {"data_folder": str(tmp_path)}
+    with (
+        mock.patch("relay.supervisor.replan.prepare_platform_layout", side_effect=SettingsError("planned")) as plan,
+        pytest.raises(SettingsError, match="planned"),
+    ):
+        replan(request, parent_pid=1)
+    ports = plan.call_args.args[0].ports
+    assert (ports.reader, ports.spark_ui) == (6_002, 5_501)
