@@ -318,7 +318,7 @@ def test_the_server_override_publishes_only_keyed_ports_and_gives_each_part_its_
     merged = configured_services(arguments, PUBLIC_HOST="relay.test")
     assert {name for name, one in merged.items() if "build" in one} == {"keys", "history"}
     ports = {port["target"]: port.get("host_ip") for one in merged.values() for port in one.get("ports", ())}
-    assert ports == {5558: None, 5559: None, 5562: None, 5571: None, 5500: "127.0.0.1"}
+    assert ports == {5558: None, 5559: None, 5562: None, 5571: None, 5500: "127.0.0.1", 5501: "127.0.0.1"}
     for name in ("gateway", "manager", "reader", "history", "ingestor", "ingestor-live", "web"):
         keys = {one["source"]: one["target"] for one in merged[name]["volumes"] if one["source"].startswith("key-")}
         part = name.removesuffix("-live").replace("history", "job")
