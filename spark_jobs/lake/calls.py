@@ -13,6 +13,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 
 from relay.errors import SettingsError
+from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import QUOTE, TICK
 from relay.model.research_arguments import checked_markouts, checked_size
 from relay.model.tickers import typed_ticker
@@ -111,7 +112,7 @@ class Lake:
         Args:
             markouts: the horizons for which ``quoted_ticks`` has a mid price, such as ``1s`` for ``mid_1s``.
         """
-        views = Views(self.spark, self._tables, Scope.of(tickers, start, end), _quote_join(markouts, None))
+        views = Views(self.spark, self._tables, self._stored_scope(tickers, start, end), _quote_join(markouts, None))
         for name, rows in views.by_name().items():
             self._with_numbers(rows).createOrReplaceTempView(name)
 
@@ -240,15 +241,28 @@ class Lake:
             start: ``latest``, ``earliest``, or the time from which records were logged. A checkpoint overrides it.
             options: further options of Spark's Kafka source, such as ``maxOffsetsPerTrigger``.
         """
-        rows = log_stream(self.spark, self._settings, TICK, Scope.of(tickers), start=start, options=options or {})
-        return self._with_numbers(rows)
+        return self._stream(TICK, tickers, start, options)
 
     def stream_quotes(
         self, tickers: Tickers, *, start: StreamStart = "latest", options: Mapping[str, str] | None = None
     ) -> DataFrame:
         """Return the logged quotes as a streaming DataFrame, like :meth:`stream_trades`."""
-        rows = log_stream(self.spark, self._settings, QUOTE, Scope.of(tickers), start=start, options=options or {})
+        return self._stream(QUOTE, tickers, start, options)
+
+    def _stream(self, kind: Kind, tickers: Tickers, start: StreamStart, options: Mapping[str, str] | None) -> DataFrame:
+        scope = Scope.of(tickers)
+        rows = log_stream(self.spark, self._settings, kind, scope, start=start, options=options or {})
+        # This is no error, because a stream may start before its market is listed or recorded.
+        if unknown := self._unknown(scope.named):
+            text = (
+                f"{', '.join(unknown)} is neither stored nor listed, so the stream may stay empty; check the spelling"
+            )
+            warnings.warn(text, stacklevel=3)
         return self._with_numbers(rows)
+
+    def _unknown(self, tickers: Iterable[str | None]) -> list[str]:
+        with closing(open_tables(self._tables)) as tables:
+            return [one for one in tickers if one and not tables.is_stored(one)]
 
     def _with_numbers(self, rows: DataFrame) -> DataFrame:
         return rows if self._is_exact else with_floats(rows)
@@ -263,9 +277,7 @@ class Lake:
         self, tickers: Tickers, start: TimeLike | None, end: TimeLike | None, *, also: str | None = None
     ) -> Scope:
         scope = Scope.of(tickers, start, end)
-        with closing(open_tables(self._tables)) as tables:
-            unknown = [one for one in (*scope.named, also) if one and not tables.is_stored(one)]
-        if unknown:
+        if unknown := self._unknown((*scope.named, also)):
             raise SettingsError(
                 f"expected tickers that are stored or listed, got {', '.join(unknown)}; see `relay data list`",
                 code=ErrorCode.UNKNOWN_SYMBOL,

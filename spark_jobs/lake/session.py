@@ -32,7 +32,16 @@ def platform_settings(data: PathLike | None, config: PathLike | None) -> JobSett
     if config is not None:
         return load_settings(JobSettings, config_file=Path(config))
     folder = None if data is None else Path(data)
-    return load_settings(JobSettings, config_file=platform_config_path(folder, is_batch=True))
+    try:
+        found = platform_config_path(folder, is_batch=True)
+    except SettingsError as error:
+        # The error's own text names the options of the command line.
+        given = "none" if folder is None else folder.resolve()
+        raise SettingsError(
+            f"expected the data folder in which `relay up` has run, got {given}; "
+            "pass the folder that `relay up` prints first, or a settings file as config="
+        ) from error
+    return load_settings(JobSettings, config_file=found)
 
 
 def spark_options(data: PathLike | None = None, *, config: PathLike | None = None) -> dict[str, str]:
@@ -78,7 +87,7 @@ def add_catalog(session: SparkSession, settings: JobSettings) -> None:
     if not session._jvm.org.apache.spark.util.Utils.classIsLoadable(_ICEBERG_CLASS):
         raise SettingsError(
             "expected a Spark session with Iceberg's runtime, got one without; "
-            "build it with SparkSession.builder.config(map=spark_options()) in a new process"
+            "build it with SparkSession.builder.config(map=spark_options(DATA_FOLDER)) in a new process"
         )
     prefix = f"spark.sql.catalog.{settings.catalog_name}"
     wanted = {key: value for key, value in spark_catalog_properties(settings).items() if key.startswith(prefix)}

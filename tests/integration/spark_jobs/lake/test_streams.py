@@ -101,6 +101,11 @@ def test_quotes_of_a_pattern_come_once_although_their_repeat_is_in_a_later_micro
     assert found == [(PEPE, number, Decimal("0.00000148")) for number in (1, 2, 3, 4)]
 
 
+def test_a_stream_of_an_unknown_ticker_warns(lake):
+    with pytest.warns(UserWarning, match="ETH/USTD.BINANCE is neither stored nor listed"):
+        lake.stream_quotes("ETH/USTD.BINANCE")
+
+
 def test_only_a_stream_of_trades_or_quotes_can_drop_repeats(lake):
     with pytest.raises(SettingsError, match="expected a stream"):
         drop_repeats(lake.spark.table("ticks"))

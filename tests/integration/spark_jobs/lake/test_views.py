@@ -144,6 +144,7 @@ def test_the_comparison_of_an_asset_is_that_of_the_sdk(spark, tmp_path):
         (lambda lake: lake.bars(DATED, period="soon"), "period"),
         (lambda lake: lake.trade_bars(DATED, by="time", size=1), "by: expected"),
         (lambda lake: lake.book_samples(DATED, depth=0), "depth: expected"),
+        (lambda lake: lake.create_views("ETH/USTD.BINANCE"), "expected tickers that are stored or listed"),
     ],
 )
 def test_wrong_arguments_are_refused_with_the_reason(lake, call, reason):
@@ -154,5 +155,5 @@ def test_wrong_arguments_are_refused_with_the_reason(lake, call, reason):
 def test_a_session_on_other_tables_and_a_folder_without_tables_are_refused(spark, world, tmp_path):
     with pytest.raises(SettingsError, match="other tables in the catalog lake"):
         open_lake(config=world.config, spark=spark[0])
-    with pytest.raises(SettingsError, match="relay up has not run"):
+    with pytest.raises(SettingsError, match="expected the data folder in which `relay up` has run"):
         open_lake(tmp_path)
