@@ -42,8 +42,8 @@ def test_every_dashboard_query_and_every_metric_of_an_alert_has_data(platform, e
     platform.wait_ready()
     config = (FOLDER / "prometheus.yml").read_text().replace("15s", "2s").replace("alerts.yml", f"{FOLDER}/alerts.yml")
     config = config.replace(f"127.0.0.1:{Ports().eventlog_status}", eventlog_address)
-    for name, port in Ports():
-        config = config.replace(f':{port}"', f':{platform.ports[name]}"')
+    for name, port in platform.ports.items():
+        config = config.replace(f':{getattr(Ports(), name)}"', f':{port}"')
     (tmp_path / "config.yml").write_text(config)
     panels = json.loads((FOLDER / "dashboard.json").read_text())["panels"]
     queries = {target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]}
