@@ -15,7 +15,7 @@ from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from spark_jobs.runtime.catalog import is_in_s3, spark_catalog_properties
 from spark_jobs.runtime.data_folder import platform_config_path
-from spark_jobs.runtime.session import check_spark_version
+from spark_jobs.runtime.session import check_spark_version, start_java
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["PathLike", "add_catalog", "new_session", "platform_settings", "spark_options"]
@@ -74,6 +74,7 @@ def new_session(settings: JobSettings) -> SparkSession:
             "spark.sql.shuffle.partitions": str(max(4, os.cpu_count() or 1)),
         }
         del options["spark.jars"]
+    start_java(options)
     return SparkSession.builder.config(map=dict(options)).getOrCreate()
 
 

@@ -33,6 +33,7 @@ _CHECK_EVERY = 10
 _VERIFY_EVERY = 30
 """In timer calls. A check of the end offsets takes one request, and notices most changes of a topic too."""
 _WAIT_S = 0.2
+_PROGRESS_TRIES = 100
 _AHEAD_SHARE = 4
 """The driver reads ahead of Spark's planned offsets by at most the micro-batch limit divided by this.
 
@@ -78,6 +79,7 @@ class JobQuery:
         self._schedule = Schedule(job.spec.trigger_ms)
         self._generation = 0
         """Counts Spark's queries. One that is being replaced may still call back, and is then ignored."""
+        self._last_spark_batch = 0
         self._in_callback = threading.Lock()
         self._replacing = threading.Lock()
         with ExitStack() as opened:
@@ -143,6 +145,7 @@ class JobQuery:
             return
         with self._in_callback:
             self._generation += 1
+        self._await_progress()
         with self._replacing:
             if self._closing.is_set() or self.error is not None:
                 return
@@ -151,10 +154,17 @@ class JobQuery:
             self._schedule = self._chooser.wanted(now_s=time.monotonic())
             self.query = self._start_query()
 
-    def _process(self, generation: int, frame: DataFrame, _: int) -> None:
+    def _await_progress(self) -> None:
+        """Wait until Spark has reported the last micro-batch, which a stop would otherwise remove from its UI."""
+        for _ in range(_PROGRESS_TRIES):
+            last = self.query.lastProgress
+            if (last is not None and last.batchId >= self._last_spark_batch) or self._closing.wait(_WAIT_S):
+                return
+
+    def _process(self, generation: int, frame: DataFrame, spark_batch: int) -> None:
         try:
             if self._spec.is_on_tasks:
-                self._run_batch_on_tasks(generation, frame)
+                self._run_batch_on_tasks(generation, frame, spark_batch)
             else:
                 self._run_batch(partial(SparkBatch, frame))
                 self._run_batches_in_driver()
@@ -165,7 +175,7 @@ class JobQuery:
             # Kept short: Spark matches the text against a pattern that overflows its stack on a long traceback.
             raise RetryableError(str(error)[:200]) from None
 
-    def _run_batch_on_tasks(self, generation: int, frame: DataFrame) -> None:
+    def _run_batch_on_tasks(self, generation: int, frame: DataFrame, spark_batch: int) -> None:
         """Run Spark's micro-batch and nothing else, so that Spark's progress has its true rows and duration."""
 
         def keep() -> None:
@@ -176,6 +186,7 @@ class JobQuery:
         with self._in_callback:
             if generation != self._generation:
                 return
+            self._last_spark_batch = spark_batch
             before = self._runner.records
             try:
                 self._runner.process(next(self._batch_ids), partial(SparkBatch, frame, before_rereading=keep))

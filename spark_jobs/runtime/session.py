@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 import pyspark
@@ -18,9 +19,10 @@ from relay.supervisor.planning.class_archive import archive_options
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["check_spark_version", "explain_jvm_crashes", "open_session", "projection_codegen_mode"]
+__all__ = ["check_spark_version", "explain_jvm_crashes", "open_session", "projection_codegen_mode", "start_java"]
 
 _SPARK = "4.1"
+_SECRET_NAMES = "(?i)secret|password|token|access[.-]?key|credential|jaas"  # noqa: S105 - a pattern
 _JAVA_EXIT_S = 1
 """How long to wait for Java's exit code. A dying process closes its sockets before that is known."""
 _PROJECTIONS = "spark.sql.codegen.factoryMode"
@@ -88,7 +90,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     if settings.master:
         builder = builder.master(settings.master)
     properties = {
-        "spark.redaction.regex": "(?i)secret|password|token|access[.-]?key|credential|jaas",
+        "spark.redaction.regex": _SECRET_NAMES,
         "spark.ui.enabled": "false",
         # Even without a UI, the driver by default keeps the plans and metrics of a thousand jobs, stages and queries.
         **dict.fromkeys(("spark.ui.retainedJobs", "spark.ui.retainedStages", "spark.sql.ui.retainedExecutions"), "20"),
@@ -118,12 +120,26 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
         **spark_catalog_properties(settings),
         **settings.spark_properties,
     }
+    start_java(properties | ({"spark.master": settings.master} if settings.master else {}))
     for key, value in properties.items():
         builder = builder.config(key, value)
     session: SparkSession = builder.getOrCreate()
     session.sparkContext.setLogLevel("WARN")
     _quiet_streaming_warnings(session)
     return session
+
+
+def start_java(properties: Mapping[str, str]) -> None:
+    """Start the JVM without the secrets, which the session gets afterwards. Does nothing if it runs already.
+
+    PySpark would put every property on Java's command line, which all users of the machine can read.
+    """
+    public = [
+        (key, value)
+        for key, value in properties.items()
+        if not (key.startswith("spark.sql.catalog.") or re.search(_SECRET_NAMES, key))
+    ]
+    pyspark.SparkContext._ensure_initialized(conf=pyspark.SparkConf().setAll(public))
 
 
 def _quiet_streaming_warnings(session: SparkSession) -> None:

@@ -5,6 +5,7 @@ import tomllib
 from urllib.parse import urljoin, urlsplit
 
 import httpx
+import psutil
 import pytest
 
 from tests.e2e.conftest import BUSY_TICKERS
@@ -72,3 +73,11 @@ def test_a_foreign_host_name_is_refused_and_sparks_own_port_serves_nobody(platfo
     own = re.findall(r'"spark_url": "([^"]+)"', log)[-1]
     assert urlsplit(own).hostname in ("127.0.0.1", "localhost")
     assert http.get(f"{own}/environment/").status_code == 403
+
+
+def test_javas_command_line_has_neither_the_key_of_the_ui_nor_the_catalog(platform, link):
+    processes = psutil.Process(platform.parts()["history"]["pid"]).children()
+    [command] = [" ".join(one.cmdline()) for one in processes if one.name() == "java"]
+    assert "spark.ui.filters" in command
+    assert "secretKey" not in command
+    assert "catalog.db" not in command

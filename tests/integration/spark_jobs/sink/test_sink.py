@@ -104,8 +104,8 @@ def test_sparks_progress_counts_each_record_once_and_a_backlog_does_not_wait_for
     def counted():
         return [progress.numInputRows for one in started for progress in one.recentProgress if progress.numInputRows]
 
-    wait_until(lambda: len(counted()) >= 2, what="Spark's progress")
-    assert set(counted()) == {1_500}
+    wait_until(lambda: len(counted()) >= 3, what="Spark's progress")
+    assert counted() == [1_500] * 3
     assert [one.name for one in started] == ["ticks", "ticks"]
     counters = job.counters()
     assert (counters["ticks.ticks.in_executors"], counters.get("ticks.ticks.in_driver", 0)) == (4_500, 0)
