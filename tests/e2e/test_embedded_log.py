@@ -56,7 +56,9 @@ def damage_a_batch(platform, log_folder, damage):
 
         wait_until(is_whole, what="every trade in its bar and in the archive", deadline_s=300, every_s=0.5)
     assert len({tick.trade_id for tick in ticks}) == len(ticks)
-    assert platform.counters("history")["bars.holes.found"]
+    # The job that passes the damage first has the trades fetched, and the other may then see no hole.
+    counters = platform.counters("history")
+    assert counters.get("bars.holes.found") or counters.get("ticks.holes.found")
 
 
 @pytest.mark.release
