@@ -19,6 +19,7 @@ import signal
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from pathlib import Path
 
@@ -231,20 +232,18 @@ def test_python_workers_that_are_killed_in_a_micro_batch_cost_nothing_case_145(j
                 continue
         return found
 
+    def kill_until_one_fails() -> bool:
+        """A worker may be idle, or run a task of any query."""
+        if any(count for name, count in jobs.job.counters().items() if name.endswith(".query.failures")):
+            return True
+        for worker in workers():
+            with suppress(psutil.NoSuchProcess):
+                worker.kill()
+        return False
+
+    jobs.put(*said(range(ALL)))
     jobs.start(DRIVER_RECORDS_MAX="0", TICK_BARS_WAIT_SECONDS="0")
-    killed = 0
-    for second in range(0, ALL, 4):
-        jobs.put(*said(range(second, second + 4)))
-        if killed < 2:
-            jobs.wait(workers, what="a worker")
-            for worker in workers():
-                try:
-                    worker.kill()
-                except psutil.NoSuchProcess:
-                    continue
-                killed += 1
-    assert killed >= 2
-    jobs.wait(lambda: jobs.job.counters().get("history.query.failures"), what="a failed micro-batch")
+    jobs.wait(kill_until_one_fails, what="a failed micro-batch")
     jobs.is_whole()
 
 
