@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
+from relay.model.candles.shifted_trades import ShiftedTrades
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import ALL_TIME, Range, common, length_ns, minute_of, subtract, union
 from relay.model.times import format_ns
@@ -21,6 +22,8 @@ __all__ = [
 ]
 
 _LISTED_MAX = 10_000
+_SHIFTS_MIN = 2
+"""Where most trades have the same amount, one excess is often explained by chance."""
 _JSON_KEYS = {"original": "excused"}
 """The fields that have another name in ``market.verdicts``."""
 
@@ -74,6 +77,7 @@ class CheckResult:
         moved: is set if all differences cancel over neighboring minutes.
         original: the result before its differences were attributed to a probable convention.
         agreed_minutes: how many minutes with trades equal their candles; 0 in verdicts from before 0.7.0.
+        shifted: is set if a volume differs from its candle.
     """
 
     witness: str
@@ -88,6 +92,7 @@ class CheckResult:
     moved: MovedVolume | None = None
     original: CheckResult | None = None
     agreed_minutes: int = 0
+    shifted: ShiftedTrades | None = None
 
     @classmethod
     def skipped(cls, witness: str, reason: str, *, is_independent: bool = True) -> CheckResult:
@@ -113,6 +118,13 @@ class CheckResult:
     def differing(self) -> list[Range]:
         """All time that differs, in whole minutes or more."""
         return union([*self.disputed, *(minute_of(one.time_ns) for one in self.differences)])
+
+    @property
+    def shifts_trades(self) -> bool:
+        """Whether the candles count trades in adjacent minutes, and that explains at least half of the time."""
+        if self.shifted is None or self.shifted.excesses < _SHIFTS_MIN:
+            return False
+        return 2 * length_ns(self.shifted.unexplained) <= self.checked_ns
 
     def with_checked(self, checked: tuple[Range, ...], skip_reason: str) -> CheckResult:
         """Return a copy with other checked time, and the reason if there is none."""
@@ -164,20 +176,22 @@ class CheckResult:
     def of_dict(cls, fields: Mapping[str, Any]) -> CheckResult:
         """Reverse :meth:`as_dict`. Fields of a later release are ignored."""
         moved = fields.get("moved")
+        shifted = fields.get("shifted")
         original = fields.get(_JSON_KEYS["original"])
         return cls(
             fields["witness"],
-            tuple(Range(one["start_ns"], one["end_ns"]) for one in fields["checked"]),
+            _ranges_of(fields["checked"]),
             tuple(Difference(*(one[name] for name in Difference.__slots__)) for one in fields["differences"]),
             fields["silence"],
             fields["is_independent"],
             fields["unlisted"],
-            tuple(Range(one["start_ns"], one["end_ns"]) for one in fields["disputed"]),
+            _ranges_of(fields["disputed"]),
             fields.get("stored_ns", 0),
             fields.get("basis", ""),
             MovedVolume(*(moved[name] for name in MovedVolume.__slots__)) if moved else None,
             cls.of_dict(original) if original else None,
             fields.get("agreed_minutes", 0),
+            _shifted_trades_of(shifted) if shifted else None,
         )
 
 
@@ -218,3 +232,11 @@ def results_to_json(results: Iterable[CheckResult]) -> str:
 def results_from_json(text: str) -> tuple[CheckResult, ...]:
     """Reverse :func:`results_to_json`."""
     return tuple(map(CheckResult.of_dict, json.loads(text)))
+
+
+def _ranges_of(listed: Iterable[Mapping[str, int]]) -> tuple[Range, ...]:
+    return tuple(Range(one["start_ns"], one["end_ns"]) for one in listed)
+
+
+def _shifted_trades_of(fields: Mapping[str, Any]) -> ShiftedTrades:
+    return ShiftedTrades(fields["excesses"], _ranges_of(fields["unexplained"]), _ranges_of(fields["short"]))

@@ -25,7 +25,7 @@ from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.values import FeedRange
 from relay.tables.verify.candles import StoredCandles, check_against_candles
-from relay.tables.verify.findings import Agreement, short_minutes
+from relay.tables.verify.findings import Agreement, short_minutes, with_shift_margins
 from relay.tables.verify.marks import Finding
 
 __all__ = ["RecentTradeCheck"]
@@ -45,11 +45,13 @@ class _Market:
         settled_ns: the time before it has been compared with settled candles.
         coverage: its candles' coverage at the last comparison.
         has_agreed: by the start of each minute with trades.
+        shifts_trades: its candles have been seen to count trades in adjacent minutes. Such minutes count as agreeing.
     """
 
     settled_ns: int
     coverage: SeriesCoverage = field(default_factory=SeriesCoverage)
     has_agreed: dict[int, bool] = field(default_factory=dict)
+    shifts_trades: bool = False
 
     @property
     def agreement(self) -> Agreement:
@@ -59,8 +61,17 @@ class _Market:
     def count(self, result: CheckResult, traded: Sequence[int]) -> None:
         """Note which minutes have agreed. Those without any trade say nothing about the exchange's rules."""
         self.has_agreed |= {at: True for at in traded if intersect(minute_of(at), result.checked)}
-        self.has_agreed |= {one.time_ns: False for one in result.differences}
+        self.shifts_trades |= result.shifts_trades
+        for at in {one.time_ns for one in result.differences}:
+            shifted = result.shifted if self.shifts_trades else None
+            self.has_agreed[at] = shifted is not None and not intersect(minute_of(at), shifted.unexplained)
         self.has_agreed = dict(sorted(self.has_agreed.items())[-_MINUTES_KEPT:])
+
+    def short_time(self, result: CheckResult) -> Sequence[Range]:
+        """Return the time whose candles have trades that are not stored."""
+        if self.shifts_trades and result.shifted is not None:
+            return result.shifted.short
+        return short_minutes(result, self.agreement)
 
 
 class RecentTradeCheck:
@@ -141,11 +152,12 @@ class RecentTradeCheck:
         if market.agreement.shows_losses(agreements[_exchange_of(ticker)]):
             # The first and the newest minute lack a neighbor, in whose candle the difference might cancel.
             inner = Range(market.settled_ns, coverage.delivered[-1].end_ns - MINUTE_NS)
-            lost = intersect(inner, short_minutes(result, market.agreement))
+            lost = intersect(inner, market.short_time(result))
         market.coverage = coverage
         if coverage.covered:
             market.settled_ns = max(market.settled_ns, coverage.covered[-1].end_ns - MINUTE_NS)
-        return Finding(ticker, TICK.name, agreeing, result.differing, lost)
+        finding = Finding(ticker, TICK.name, agreeing, result.differing, lost)
+        return with_shift_margins(finding) if market.shifts_trades else finding
 
 
 def _complete_or_short_time(tables: LocalTableReader, asked: Sequence[FeedRange]) -> dict[str, list[Range]]:

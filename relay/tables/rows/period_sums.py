@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
 import pyarrow as pa
 
 from relay.model.candles.comparison import Bar, ClosingTrade, TradeDetails
 from relay.model.candles.conventions import CandleConventions
-from relay.model.periods import SECOND_NS, origin_seconds
+from relay.model.candles.shifted_trades import SHIFT_MAX_NS, EdgeTrades
+from relay.model.periods import MINUTE_NS, SECOND_NS, origin_seconds
 from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.rows.trade_sums import TRADE_COLUMNS, merge_trade_sums, run_starts, sums_to_bar_columns, trade_sums
 
@@ -30,6 +31,7 @@ class PeriodSums:
         self._made: dict[int, Bar] | None = None
         self._block_starts = set[int]()
         self._closing: dict[int, list[ClosingTrade]] = {}
+        self._near_edges: list[pa.Table] = []
 
     def add(self, trades: pa.Table) -> None:
         """Add a page that is not empty."""
@@ -51,6 +53,8 @@ class PeriodSums:
     def _add_summed(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
         self._sums.append(sums)
         self._made = None
+        if self._period_ns == MINUTE_NS:
+            self._add_trades_near_edges(trades, starts)
         if self.conventions.aggregate_ns:
             self._add_closing_trades(trades, starts, sums)
         if self.conventions.omits_blocks:
@@ -66,6 +70,26 @@ class PeriodSums:
         """Return the details of closing and block trades that the comparison with candles needs."""
         bars = self._bars(self._sums_without_blocks) if self._block_starts else {}
         return TradeDetails(self._closing, {at: bars.get(at) for at in self._block_starts})
+
+    def edge_trades(self) -> Callable[[int], EdgeTrades]:
+        """Return a function that gives the trades near the start of a minute. The period must be a minute."""
+        if not self._near_edges:
+            return lambda _: EdgeTrades()
+        trades = pa.concat_tables(self._near_edges).sort_by("time_ns").combine_chunks()
+        times_ns = trades["time_ns"].to_numpy()
+
+        def near(edge_ns: int) -> EdgeTrades:
+            first, middle, end = times_ns.searchsorted([edge_ns - SHIFT_MAX_NS, edge_ns, edge_ns + SHIFT_MAX_NS])
+            amounts = trades["amount"]
+            return EdgeTrades(amounts[first:middle].to_pylist()[::-1], amounts[middle:end].to_pylist())
+
+        return near
+
+    def _add_trades_near_edges(self, trades: pa.Table, starts: np.ndarray) -> None:
+        offsets_ns = trades["time_ns"].to_numpy() - starts
+        is_near = (offsets_ns < SHIFT_MAX_NS) | (offsets_ns >= MINUTE_NS - SHIFT_MAX_NS)
+        if is_near.any():
+            self._near_edges.append(trades.select(("time_ns", "amount")).filter(is_near))
 
     def _add_closing_trades(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
         lasts_ns = sums["last_ns"].to_numpy().repeat(sums["trades"].to_numpy())

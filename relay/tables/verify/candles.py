@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -14,7 +15,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.candles.cancelling import find_offsetting_differences
-from relay.model.candles.comparison import Bar, BarPair, TradeDetails, find_mismatches
+from relay.model.candles.comparison import Bar, BarPair, Mismatch, TradeDetails, find_mismatches
+from relay.model.candles.shifted_trades import ShiftedTrades, find_shifted_trades
 from relay.model.periods import MINUTE_NS, align_up_ns
 from relay.model.ranges import Range, common, intersect, minute_of, subtract, union
 from relay.model.scaled import plain_text
@@ -96,6 +98,7 @@ def check_against_candles(
     starts = (at for one in whole for at in range(one.start_ns, one.end_ns, MINUTE_NS))
     pairs = [BarPair(at, ours.get(at), theirs.get(at)) for at in starts]
     found = find_mismatches(pairs, MINUTE_NS, trades.conventions, details)
+    shifted = _shifted_trades(trades, pairs, found, own) if found else None
     found = [one for one in found if own.start_ns <= one.start_ns < own.end_ns]
     differences = tuple(Difference(at, name, plain_text(made), plain_text(stated)) for at, name, made, stated in found)
     cancellation = find_offsetting_differences(pairs, found) or find_offsetting_differences(
@@ -104,7 +107,9 @@ def check_against_candles(
     moved = MovedVolume(float(cancellation.share), cancellation.is_proved) if cancellation else None
     traded = {pair.start_ns for pair in pairs if pair.made and own.start_ns <= pair.start_ns < own.end_ns}
     agreed = len(traded - {one.start_ns for one in found})
-    return CheckResult(CANDLES, tuple(checked), differences, moved=moved, agreed_minutes=agreed)
+    result = CheckResult(CANDLES, tuple(checked), differences, moved=moved, agreed_minutes=agreed, shifted=shifted)
+    # Where every minute differs, a few lost trades would pass for volume that has moved.
+    return replace(result, moved=None) if shifted and shifted.short and result.shifts_trades else result
 
 
 def index_bars_by_start(candles: pa.Table) -> dict[int, Bar]:
@@ -117,6 +122,16 @@ def whole_minutes(span: Range) -> Range:
     """Return the whole minutes of a range, which may be none."""
     start_ns = align_up_ns(span.start_ns, 60)
     return Range(start_ns, max(start_ns, span.end_ns // MINUTE_NS * MINUTE_NS))
+
+
+def _shifted_trades(
+    trades: PeriodSums, pairs: Sequence[BarPair], found: Sequence[Mismatch], own: Range
+) -> ShiftedTrades | None:
+    has_floats = trades.conventions.has_float_volumes
+    if (shifted := find_shifted_trades(pairs, found, trades.edge_trades(), has_float_volumes=has_floats)) is None:
+        return None
+    unexplained = tuple(intersect(own, shifted.unexplained))
+    return replace(shifted, unexplained=unexplained, short=tuple(intersect(own, shifted.short)))
 
 
 def _without_block_trades(pairs: Sequence[BarPair], details: TradeDetails) -> list[BarPair]:

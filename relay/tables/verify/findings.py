@@ -6,15 +6,16 @@ from collections.abc import Iterable, Iterator
 from decimal import Decimal
 from typing import NamedTuple
 
+from relay.model.candles.shifted_trades import SHIFT_MAX_NS
 from relay.model.kinds.registry import QUOTE, TICK
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, intersect, minute_of, subtract_all
+from relay.model.ranges import Range, intersect, length_ns, minute_of, subtract_all, union
 from relay.model.venues import may_have_local_numbers
 from relay.tables.check_results import CheckResult
 from relay.tables.verify.marks import Finding
 from relay.tables.verify.verdicts import ARCHIVE, CANDLES, VerifiedDay
 
-__all__ = ["Agreement", "findings_of", "short_minutes"]
+__all__ = ["Agreement", "findings_of", "short_minutes", "with_shift_margins"]
 
 _WITNESSES = {TICK.name: (CANDLES, ARCHIVE), QUOTE.name: ("book",)}
 """The witnesses that would show a lost row. Quotes do not check a book, because they show only its best levels."""
@@ -62,6 +63,13 @@ def short_minutes(candles: CheckResult, market: Agreement) -> list[Range]:
     return [minute_of(at) for at in short if not may_offset(at - MINUTE_NS) and not may_offset(at + MINUTE_NS)]
 
 
+def with_shift_margins(finding: Finding) -> Finding:
+    """Return the finding for a market whose lost trade may lie just outside the minute whose candle shows it."""
+    inner = (Range(one.start_ns + SHIFT_MAX_NS, one.end_ns - SHIFT_MAX_NS) for one in finding.agreeing)
+    lost = union(Range(one.start_ns - SHIFT_MAX_NS, one.end_ns + SHIFT_MAX_NS) for one in finding.lost)
+    return finding._replace(agreeing=list(inner), lost=lost)
+
+
 def findings_of(days: Iterable[VerifiedDay]) -> Iterator[Finding]:
     """Yield what verdicts show about the grades of their days."""
     for day in days:
@@ -72,13 +80,18 @@ def findings_of(days: Iterable[VerifiedDay]) -> Iterator[Finding]:
             continue
         differing = [span for one in results for span in one.differing]
         agreeing = subtract_all((span for one in results for span in one.checked), differing)
-        yield Finding(day.ticker, day.kind, agreeing, differing, _lost_trades(day))
+        finding = Finding(day.ticker, day.kind, agreeing, differing)
+        candles = day.result_of(CANDLES)
+        yield _with_lost_trades(finding, candles.original or candles) if candles else finding
 
 
-def _lost_trades(day: VerifiedDay) -> list[Range]:
-    candles = day.result_of(CANDLES)
-    if candles is None or candles.moved is not None:
-        return []
-    # A whole day of one market says enough about the exchange's candles.
-    own = Agreement(candles.agreed_minutes, len({one.time_ns for one in candles.differences}) + candles.unlisted)
-    return short_minutes(candles, own) if own.shows_losses(own) else []
+def _with_lost_trades(finding: Finding, candles: CheckResult) -> Finding:
+    """A whole day of one market says enough about the exchange's candles."""
+    differed = len({one.time_ns for one in candles.differences}) + candles.unlisted
+    if candles.shifted and candles.shifts_trades:
+        unexplained = length_ns(candles.shifted.unexplained) // MINUTE_NS
+        own = Agreement(candles.agreed_minutes + differed - unexplained, unexplained)
+        return with_shift_margins(finding._replace(lost=candles.shifted.short if own.shows_losses(own) else ()))
+    own = Agreement(candles.agreed_minutes, differed)
+    is_trusted = candles.moved is None and own.shows_losses(own)
+    return finding._replace(lost=short_minutes(candles, own) if is_trusted else ())

@@ -36,6 +36,7 @@ PRICES = dict.fromkeys(("open", "high", "low", "close"), 100)
 class Recording(World):
     """Attributes:
     extra: given a minute, returns the volume that its candle has beyond its trades.
+    shift_ns: how much later than its time the candles count a trade.
     """
 
     def __init__(self, lake):
@@ -46,6 +47,7 @@ class Recording(World):
         self.covered = 0
         self.made = 0
         self.extra = lambda _: 0
+        self.shift_ns = 0
         self.start()
         self.run_until(0)
 
@@ -113,7 +115,8 @@ class Recording(World):
         getattr(batch, name).extend(to_wire([span]))
         for minute in range(start, end):
             own = self.minutes(minute, minute + 1)
-            volume = sum(own.start_ns <= one.time_ns < own.end_ns for one in self.trades) + self.extra(minute)
+            counted = (one.time_ns + self.shift_ns for one in self.trades)
+            volume = sum(own.start_ns <= time_ns < own.end_ns for time_ns in counted) + self.extra(minute)
             batch.rows.add(timestamp=own.start_ns, volume=str(volume), is_final=True, **PRICES)
         self.lake.log.append(HISTORY_TOPIC, key=TICKER.encode(), value=encode_record(batch))
 
@@ -200,6 +203,23 @@ def test_a_convention_of_the_candles_leaves_time_received(world, extra, differin
         assert world.missing() == []
     unchecked = [world.minutes(one, one + 1) for one in differing]
     assert world.graded(Grade.CHECKED, 0, 10) == subtract(world.minutes(0, 10), unchecked)
+
+
+def test_a_loss_shows_although_the_candles_count_the_last_trades_of_each_minute_in_the_next(world):
+    world.shift_ns = 500 * 10**6
+    for minute in range(20):
+        world.run_until(minute + 0.4)
+        world.is_mute = minute == 7
+        world.run(0.25, per_step=9)
+        world.is_mute = False
+        world.run((world.minutes(0, minute + 1).end_ns - world.now_ns) / S - 0.25)
+        world.run(0.25, per_step=1 + minute % 3)
+        if minute % 5 == 4:
+            world.check_at(minute + 1)
+    assert world.lost_in_complete_time() == []
+    [missing] = world.missing()
+    assert intersect(missing, [world.minutes(7, 8)]) == [world.minutes(7, 8)]
+    assert missing.end_ns - missing.start_ns < 2 * MINUTE_NS
 
 
 def test_a_first_minute_without_a_neighbor_is_lost_only_in_a_market_whose_candles_mostly_agree():

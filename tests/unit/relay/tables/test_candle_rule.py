@@ -8,10 +8,11 @@ from decimal import Decimal
 import pytest
 
 from relay.model.candles.conventions import conventions_of
-from relay.model.ranges import Range
+from relay.model.ranges import ALL_TIME, Range, intersect, length_ns
 from relay.tables import check_results
 from relay.tables.rows.period_sums import PeriodSums
 from relay.tables.verify.candles import StoredCandles, check_against_candles
+from relay.tables.verify.findings import findings_of
 from relay.tables.verify.probable_conventions import decided
 from relay.tables.verify.verdicts import VerifiedDay
 from tests.support.feeds.fills import (
@@ -180,3 +181,52 @@ def test_a_loss_shows_beside_a_convention_that_touches_every_minute():
 def test_agrees_needs_a_witness_of_values_over_most_of_the_stored_time(witness, minutes, verdict):
     result = check_results.CheckResult(witness, (Range(0, minutes * MINUTE),), stored_ns=60 * MINUTE)
     assert VerifiedDay(PLAIN, "tick", Range(0, 1_440 * MINUTE), 9, "", (result,)).verdict == verdict
+
+
+def shifted_market(seed, shift_ms, bursts):
+    """Trades whose candles count them in the next or the previous minute if they are near its edge."""
+    fills = made_up_fills(seed, START_NS, 40, bursts=bursts, at_ends=0.7)
+    return fills, candles_of(delayed(fills, shift_ms * MS))
+
+
+def daily_finding(result):
+    [finding] = findings_of([VerifiedDay("ABC/USDT.BITGET", "tick", ALL_TIME, 9, "", (result,))])
+    return finding
+
+
+@SEEDS
+@pytest.mark.parametrize("bursts", [1, 8, 300])
+@pytest.mark.parametrize("shift_ms", [-500, 30, 1_900])
+def test_candles_that_shift_trades_show_no_loss_in_a_sound_market(shift_ms, bursts, seed):
+    result = compared(PLAIN, *shifted_market(seed, shift_ms, bursts))
+    assert result.shifts_trades
+    assert not result.shifted.short
+    assert not daily_finding(result).lost
+
+
+@SEEDS
+@pytest.mark.parametrize("bursts", [1, 8, 300])
+@pytest.mark.parametrize("shift_ms", [-500, 30, 1_900])
+def test_candles_that_shift_trades_show_each_lost_one(shift_ms, bursts, seed):
+    fills, candles = shifted_market(seed, shift_ms, bursts)
+    inner = fills[len(fills) // 5 : -len(fills) // 5]
+    at_an_edge = next(one for one in inner if one.time_ns % MINUTE > MINUTE - 50 * MS)
+    lost = {at_an_edge, *random.Random(seed).sample(inner, 3)}
+    result = compared(PLAIN, [one for one in fills if one not in lost], candles)
+    finding = daily_finding(result)
+    assert all(intersect(Range(one.time_ns, one.time_ns + 1), finding.lost) for one in lost)
+    assert length_ns(finding.lost) < 2.5 * len(lost) * MINUTE
+    assert result.moved is None
+    assert check_results.CheckResult.of_dict(json.loads(json.dumps(result.as_dict()))) == result
+
+
+@SEEDS
+@pytest.mark.parametrize("bursts", [1, 8, 300])
+def test_a_shift_that_is_too_long_to_be_explained_shows_no_loss(bursts, seed):
+    assert not daily_finding(compared(PLAIN, *shifted_market(seed, 9_000, bursts))).lost
+
+
+def test_a_shift_is_explained_although_the_candles_sum_binary_floats():
+    fills, _ = shifted_market(1, 30, 8)
+    candles = candles_of(delayed(fills, 30 * MS), has_noise=True)
+    assert len(compared("ABC/USD.COINBASE", fills[:500] + fills[501:], candles).shifted.short) == 1

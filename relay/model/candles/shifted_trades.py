@@ -1,0 +1,126 @@
+"""Finds lost trades in a market whose candles count some trades in the next or the previous minute.
+
+Such an exchange cuts its sequence of trades by another clock. The volume that crosses a minute's start is then that of
+the last trades before it, or of the first ones after it. A loss leaves a difference that no such cuts explain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal, localcontext
+from itertools import accumulate, groupby
+from typing import NamedTuple
+
+from relay.model.candles.comparison import DIGITS, BarPair, Mismatch
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range, intersect, union
+
+__all__ = ["SHIFT_MAX_NS", "EdgeTrades", "ShiftedTrades", "find_shifted_trades"]
+
+SHIFT_MAX_NS = 2 * SECOND_NS
+"""How far from its own minute a trade may be counted."""
+_FLOAT_DIGITS = 12
+_ZERO = Decimal(0)
+
+_Carries = set[Decimal]
+"""The possible volumes that cross a minute's start. Those that are counted in the earlier minute are negative."""
+
+
+class EdgeTrades(NamedTuple):
+    """The amounts of the trades near a minute's start, each side beginning with the nearest."""
+
+    before: Sequence[Decimal] = ()
+    after: Sequence[Decimal] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ShiftedTrades:
+    """What remains of a market's differences in volume once trades may be counted in an adjacent minute.
+
+    Attributes:
+        excesses: how many minutes have more volume than their candle, and are explained. A loss causes none.
+        unexplained: the minutes that still differ.
+        short: those of them whose candles have more volume than their trades.
+    """
+
+    excesses: int = 0
+    unexplained: tuple[Range, ...] = ()
+    short: tuple[Range, ...] = ()
+
+
+def find_shifted_trades(
+    pairs: Sequence[BarPair],
+    found: Iterable[Mismatch],
+    edge_trades: Callable[[int], EdgeTrades],
+    *,
+    has_float_volumes: bool = False,
+) -> ShiftedTrades | None:
+    """Explain the mismatches of ascending minutes. Return None if no volume differs."""
+    unexplained: list[Range] = []
+    short: list[Range] = []
+    with localcontext(prec=DIGITS):
+        excesses = {one.start_ns: _excess(one, has_float_volumes) for one in found if one.name == "volume"}
+        if not excesses:
+            return None
+        for starts in _consecutive_minutes(pairs):
+            edges = [*starts, starts[-1] + MINUTE_NS]
+            cuts = [_possible_carries(edge_trades(at)) for at in edges]
+            for first, end, is_short in _unexplained_minutes([excesses.get(at, _ZERO) for at in starts], cuts):
+                unexplained.append(Range(edges[first], edges[end]))
+                if is_short:
+                    short.append(unexplained[-1])
+    explained = (at for at in excesses if excesses[at] > 0 and not intersect(Range(at, at + 1), unexplained))
+    return ShiftedTrades(sum(1 for _ in explained), tuple(union(unexplained)), tuple(short))
+
+
+def _excess(volume: Mismatch, has_float_volumes: bool) -> Decimal:
+    excess = volume.made - volume.stated
+    if has_float_volumes and volume.stated:
+        return round(excess, _FLOAT_DIGITS - 1 - volume.stated.adjusted())
+    return excess
+
+
+def _consecutive_minutes(pairs: Sequence[BarPair]) -> Iterator[list[int]]:
+    starts = enumerate(pair.start_ns for pair in pairs)
+    for _, run in groupby(starts, key=lambda one: one[1] - one[0] * MINUTE_NS):
+        yield [start_ns for _, start_ns in run]
+
+
+def _possible_carries(trades: EdgeTrades) -> _Carries:
+    return {_ZERO, *accumulate(trades.before), *(-volume for volume in accumulate(trades.after))}
+
+
+def _unexplained_minutes(excesses: Sequence[Decimal], cuts: Sequence[_Carries]) -> Iterator[tuple[int, int, bool]]:
+    """Yield the first and the end index of each stretch that no carries explain, and whether it lacks volume.
+
+    A carry may explain a loss by chance, so the forward pass can fail after the minute of the loss, and the backward
+    pass before it. Both fail equally often, and the loss lies between their failures.
+    """
+    count = len(excesses)
+    forward, lasts = _follow_carries(excesses, cuts)
+    backward, firsts = _follow_carries([-one for one in reversed(excesses)], cuts[::-1])
+    backward.reverse()
+    suspects = (Range(count - 1 - first, last + 1) for first, last in zip(reversed(firsts), lasts, strict=True))
+    for stretch in union(suspects):
+        # The outer minutes may exchange volume with trades that are not stored.
+        first = max(stretch.start_ns, 1)
+        end = min(stretch.end_ns, count - 1)
+        is_short = first < end and min(backward[end]) - max(forward[first]) > sum(excesses[first:end])
+        # Neither a loss nor a carry makes such an excess, so the candles follow another rule here.
+        minutes = range(stretch.start_ns, stretch.end_ns)
+        if is_short and all(excesses[at] <= max(cuts[at + 1]) - min(cuts[at]) for at in minutes):
+            yield first, end, True
+        yield stretch.start_ns, stretch.end_ns, False
+
+
+def _follow_carries(excesses: Sequence[Decimal], cuts: Sequence[_Carries]) -> tuple[list[_Carries], list[int]]:
+    """Return the carries that are possible at each edge given the minutes before it, and the minutes without any."""
+    carries = [cuts[0]]
+    failures = []
+    for index, excess in enumerate(excesses):
+        possible = {carry + excess for carry in carries[-1]} & cuts[index + 1]
+        if not possible:
+            failures.append(index)
+        carries.append(possible or cuts[index + 1])
+    return carries, failures
