@@ -1,6 +1,6 @@
 """What does it cost that Spark's tasks store the rows, against storing them in the driver?
 
-``SINKS_PARTS`` selects among ``steady``, ``backlog`` and ``rate``.
+``SINKS_PARTS`` selects among ``steady``, ``delays``, ``backlog`` and ``rate``.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ import sys
 import tempfile
 import time
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import takewhile
 from pathlib import Path
 from statistics import median
 
@@ -18,6 +19,7 @@ from benchmarks.feeds.recorder_path import RecorderPath
 from benchmarks.processes import wait_for
 from benchmarks.release import install_release
 from benchmarks.report import Report
+from relay_client import VOLUME, Bar, Client, when
 
 __all__ = ["run"]
 
@@ -29,6 +31,7 @@ _BACKLOG_RATE = 20_000
 _FIRST_RATE = 40_000
 _STEP = 1.15
 _SAMPLE_S = 0.25
+_WATCHED_MARKETS = 20
 
 
 def run(*, quick: bool) -> Report:
@@ -40,7 +43,7 @@ def run(*, quick: bool) -> Report:
         layout=f"relay up records {markets} markets of three kinds from the exchange of `mixed`, on the same cores",
         durability="every message goes to Kafka and Iceberg",
     )
-    parts = os.environ.get("SINKS_PARTS", "steady backlog rate").split()
+    parts = os.environ.get("SINKS_PARTS", "steady delays backlog rate").split()
     on_tasks = _measure(None, parts, markets=markets, seconds=seconds)
     report.add("on tasks", **on_tasks)
     with tempfile.TemporaryDirectory() as folder:
@@ -53,6 +56,8 @@ def run(*, quick: bool) -> Report:
         report.ratio("more_cores", on_tasks["cores"] - in_driver["cores"], goal_max=0.15)
         report.ratio("more_mib", on_tasks["mib"] - in_driver["mib"], goal_max=600)
         report.ratio("to_table_s", on_tasks["to_table_s"], goal_max=7)
+    for name in ("bar_delay_ms", "trigger_delay_ms") if "delays" in parts else ():
+        report.ratio(f"{name}_to_driver", on_tasks[name] / in_driver[name], goal_max=1.05)
     if "backlog" in parts:
         report.ratio("backlog_time_to_driver", on_tasks["backlog_s"] / in_driver["backlog_s"], goal_max=1.25)
     if "rate" in parts:
@@ -70,6 +75,8 @@ def _measure(
         path.deepen_books()
         if "steady" in parts:
             found |= _steady(path, seconds)
+        if "delays" in parts:
+            found |= _delays(path, seconds)
         if "backlog" in parts:
             found["backlog_s"] = _backlog_s(path, seconds)
         sys.stderr.write(f"{found}\n")
@@ -97,6 +104,31 @@ def _steady(path: RecorderPath, seconds: int) -> dict[str, float]:
     arrivals = (bisect_left(stored, count) for count in sent)
     delays_s = [times_s[at] - sent_s for at, sent_s in zip(arrivals, times_s, strict=True) if at < len(times_s)]
     return {"cores": round(cores, 3), "mib": mib, "to_table_s": round(median(delays_s), 1)}
+
+
+def _delays(path: RecorderPath, seconds: int) -> dict[str, float]:
+    """Return the median time from the end of a bar of a second until a client has it, and a trigger on it has fired."""
+    request_port, subscribe_port = map(int, path.address.split(","))
+    tickers = [f"{symbol}.BINANCE" for symbol in path.exchange.symbols[:_WATCHED_MARKETS]]
+    path.exchange.set_rate(_STEADY_RATE)
+    with Client(request_port=request_port, subscribe_port=subscribe_port) as client:
+        triggers = [client.triggers.register(when(ticker).bar("1s", VOLUME.above("0"))) for ticker in tickers]
+        with client.subscribe([f"{ticker}|ohlc:1s" for ticker in tickers], of=Bar) as bars:
+            ends_s = (bar.start.timestamp() + 1 for bar in bars if bar.is_final)
+            bar_ms = _median_delay_ms(ends_s, seconds)
+        with client.triggers.events(triggers) as events:
+            trigger_ms = _median_delay_ms((event.fired_at.timestamp() for event in events), seconds)
+        for trigger in triggers:
+            client.triggers.cancel(trigger)
+    path.trial(_STEADY_RATE, 1, may_lag=True)
+    return {"bar_delay_ms": bar_ms, "trigger_delay_ms": trigger_ms}
+
+
+def _median_delay_ms(times_s: Iterable[float], seconds: int) -> float:
+    """Return how late the items arrive that are due in the next seconds."""
+    began_s = time.time()
+    due_s = takewhile(lambda time_s: time_s < began_s + seconds, times_s)
+    return round(1_000 * median(time.time() - time_s for time_s in due_s if time_s > began_s))
 
 
 def _backlog_s(path: RecorderPath, seconds: int) -> float:
