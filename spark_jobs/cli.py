@@ -13,7 +13,17 @@ from click.core import ParameterSource
 
 __all__ = ["command"]
 
-_BATCH_JOBS = ("rebuild-bars", "audit", "verify", "book-bars", "sample-books", "join-quotes", "trade-bars", "across")
+_BATCH_JOBS = (
+    "rebuild-bars",
+    "audit",
+    "verify",
+    "book-bars",
+    "sample-books",
+    "join-quotes",
+    "trade-bars",
+    "across",
+    "summarize",
+)
 _STANDALONE_JOBS = (*_BATCH_JOBS, "class-archive", "archive")
 """The jobs that cannot be combined with others. ``archive`` is the released name of ``class-archive``."""
 _NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_STANDALONE_JOBS]
@@ -24,7 +34,7 @@ _JOBS_BY_OPTION = {
     "depth": ("sample-books",),
     **dict.fromkeys(("assets", "quote", "depth_bps", "funding_period", "clock", "include", "exclude"), ("across",)),
     "period": ("rebuild-bars", "audit", "book-bars"),
-    "output": tuple(name for name in _BATCH_JOBS if name not in ("audit", "verify")),
+    "output": tuple(name for name in _BATCH_JOBS if name not in ("audit", "verify", "summarize")),
     **dict.fromkeys(("markouts", "mid_of"), ("join-quotes",)),
     **dict.fromkeys(("by", "size"), ("trade-bars",)),
     "store": ("rebuild-bars", "verify"),
@@ -114,6 +124,7 @@ def command(
     join-quotes   batch job: each stored trade with the quote before it, and markouts
     trade-bars    batch job: bars by count, amount or value of the stored trades
     across        batch job: `relay across` for long ranges
+    summarize     batch job: make the minute summaries at once, which maintenance makes gradually
     class-archive write the Java class archive that speeds up later starts
 
     Batch jobs use the data folder .data unless other settings are given. For spark-submit, see docs/deployment.md.

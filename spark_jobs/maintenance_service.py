@@ -11,6 +11,7 @@ import pyarrow as pa
 import structlog
 
 from relay.observability import Counters, StatusServer
+from spark_jobs.assets.upkeep import AssetUpkeep
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
@@ -64,6 +65,7 @@ class MaintenanceThread:
         self._schedule = WorkSchedule(settings)
         self._verification = DailyVerification(settings, counters, now_s=time.time())
         self._recent = RecentChecks(settings.tables(), counters, now_ns=time.time_ns())
+        self._assets = AssetUpkeep(settings, counters, now_ns=time.time_ns())
         self._counters = counters
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name=MAINTENANCE, daemon=True)
@@ -71,7 +73,7 @@ class MaintenanceThread:
 
     def warnings(self) -> list[str]:
         """Return the warnings of maintenance and daily verification, for ``relay status``."""
-        return [*self._runner.warnings, *self._verification.warnings, *self._recent.warnings]
+        return [*self._runner.warnings, *self._verification.warnings, *self._recent.warnings, *self._assets.warnings]
 
     def close(self) -> None:
         """Stop the thread, abandoning any group of files that is being rewritten."""
@@ -89,6 +91,7 @@ class MaintenanceThread:
             pa.default_memory_pool().release_unused()
             self._verification.poll(time.time())
             self._recent.poll(time.time_ns(), stopping=self._closing)
+            self._assets.poll(time.time_ns(), stopping=self._closing)
             now_s = time.monotonic()
             if now_s < due_s and not (now_s >= urgent_s and self._runner.is_disk_full()):
                 continue
@@ -101,6 +104,7 @@ class MaintenanceThread:
             urgent_s = time.monotonic() + _FULL_DISK_EVERY_S
         self._runner.close()
         self._recent.close()
+        self._assets.close()
 
 
 def run_maintenance_loop(settings: JobSettings, *, stopping: threading.Event) -> int:

@@ -23,7 +23,8 @@ import pyarrow as pa
 from benchmarks.processes import RELAY, endpoint, running
 from benchmarks.report import Report
 from benchmarks.server import many_assets
-from benchmarks.tables.research_assets import across_by_duckdb, across_by_sdk, store_asset
+from benchmarks.tables.research_assets import across_by_duckdb, across_by_sdk, store_asset, summarize
+from benchmarks.tables.research_overview import measure_overview
 from benchmarks.trades import DAY_NS, START_NS, announced, invented
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import QUOTE, TICK
@@ -100,7 +101,8 @@ def run(*, quick: bool) -> Report:
             _join(report, client, files, rounds)
             _bars(report, client, files, rounds)
             _memory(report, settings)
-            _across(report, client, remote, BulkWriter(where), quick=quick)
+            _across(report, client, remote, where, quick=quick)
+        measure_overview(report, folder / "overview", quick=quick)
         if not quick:
             _clickhouse(report, files, folder, rounds)
             many_assets.measure(report, folder)
@@ -155,15 +157,19 @@ def _seconds(report: Report, works: Mapping[str, Callable[[], int]], rounds: int
     return medians
 
 
-def _across(report: Report, client: Client, remote: Client, writer: BulkWriter, *, quick: bool) -> None:
-    days, rounds = (1, 1) if quick else (30, 3)
+def _across(report: Report, client: Client, remote: Client, tables: TableSettings, *, quick: bool) -> None:
+    days, rounds = (2, 1) if quick else (30, 2)
+    files = store_asset(tables, days, thinned=100 if quick else 1)
+    began_s = time.process_time()
+    market_days = summarize(tables, days)
+    report.add("summarizing a market's day", cpu_seconds=round((time.process_time() - began_s) / market_days, 3))
     works = {
         "one asset on ten exchanges, across()": partial(across_by_sdk, client, days),
         "one asset on ten exchanges, through the reader": partial(across_by_sdk, remote, days),
-        "one asset on ten exchanges, DuckDB": partial(across_by_duckdb, store_asset(writer, days)),
+        "one asset on ten exchanges, DuckDB": partial(across_by_duckdb, files),
     }
     direct_s, _, duckdb_s = _seconds(report, works, rounds)
-    report.ratio("across_to_duckdb", direct_s / duckdb_s, goal_max=1.5)
+    report.ratio("across_to_duckdb", direct_s / duckdb_s, goal_max=0.1)
 
 
 def _duckdb(query: str, files: _Files) -> int:

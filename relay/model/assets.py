@@ -46,9 +46,13 @@ def asset_of(base: str, native_symbol: str = "") -> AssetName:
 def asset_of_market(ticker: str, native_symbol: str = "") -> AssetName:
     """Return what a market trades. An exchange may have a name of its own for a coin."""
     name = parse_ticker(ticker)
-    if name.settle is not None and (asset := facts_of(ticker).assets.get(name.base)):
-        return AssetName(asset)
-    return asset_of(name.base, native_symbol)
+    facts = facts_of(ticker)
+    written = asset_of(name.base, native_symbol)
+    usual = facts.assets.get(written.asset) or (name.settle and facts.contract_assets.get(written.asset))
+    if not usual:
+        return written
+    asset, multiplier = asset_of(usual)
+    return AssetName(asset, multiplier * written.multiplier)
 
 
 def checked_asset(text: object, name: str = "asset") -> str:

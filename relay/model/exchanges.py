@@ -95,7 +95,8 @@ class ExchangeFacts(NamedTuple):
         nautilus_contracts: the pattern of the NautilusTrader symbols that name a contract.
         symbols: returns the possible native symbols of a market, given its expiry.
         bars_settling_seconds: how long its candles may still change, if that is known (decision 0026).
-        assets: the asset that a contract trades, by the base of its ticker if the two differ.
+        assets: the usual name of a coin, by the base of its tickers if the two differ.
+        contract_assets: the same for names that only its contracts have.
         feeds_max: the subscriptions that one address gets, if they are limited.
     """
 
@@ -126,6 +127,7 @@ class ExchangeFacts(NamedTuple):
     bars_settling_seconds: int | None = None
     feeds_max: int | None = None
     assets: Mapping[str, str] = MappingProxyType({})
+    contract_assets: Mapping[str, str] = MappingProxyType({})
 
 
 EXCHANGES = {
@@ -142,6 +144,7 @@ EXCHANGES = {
         tardis=TardisNames("binance", "binance-futures", inverse="binance-delivery"),
         nautilus_contracts=r".+([-_]PERP|_\d{6})",
         symbols=binance_symbols,
+        assets={"LUNA2": "LUNA", "RAYSOL": "RAY", "BEAMX": "BEAM", "RONIN": "RON", "DODOX": "DODO"},
         bars_settling_seconds=300,
     ),
     "KRAKEN": ExchangeFacts(
@@ -176,6 +179,7 @@ EXCHANGES = {
         tardis=TardisNames("bybit-spot", "bybit"),
         nautilus_contracts=".+-(LINEAR|INVERSE|OPTION)",
         symbols=bybit_symbols,
+        assets={"LUNA2": "LUNA", "PUMPFUN": "PUMP", "RAYDIUM": "RAY", "SOLAYER": "LAYER", "NEIROCTO": "NEIRO"},
     ),
     "DERIBIT": ExchangeFacts(
         BookEvidence.SEQUENCE,
@@ -203,6 +207,7 @@ EXCHANGES = {
         has_numbered_sides=True,
         unit_cautions=(("derivative", "open interest is read as that of one side; in 2026 Gate's own counts both"),),
         tardis=TardisNames("gate-io", "gate-io-futures"),
+        assets={"MBABYDOGE": "1MBABYDOGE"},
     ),
     "BITGET": ExchangeFacts(
         BookEvidence.SEQUENCE,
@@ -240,6 +245,7 @@ EXCHANGES = {
         inverse_sizes=InverseSizes(),
         tardis=TardisNames(contracts="cryptofacilities"),
         symbols=krakenfutures_symbols,
+        assets={"LUNA2": "LUNA"},
     ),
     "MEXC": ExchangeFacts(
         BookEvidence.SEQUENCE,
@@ -249,14 +255,15 @@ EXCHANGES = {
         has_contract_sizes=True,
         states_funding_interval=False,
         tardis=TardisNames("mexc", "mexc-futures"),
-        # The first three are MEXC's own names, and the others come from ccxt's names for its spot markets.
-        assets={
+        # The first three are MEXC's own names. LUNANEW comes from CoinGlass, and the others from ccxt's spot markets.
+        contract_assets={
             "TRUMPOFFICIAL": "TRUMP",
             "FILECOIN": "FIL",
             "PUMPFUN": "PUMP",
             "GASDAO": "GAS",
             "GMTTOKEN": "GMT",
             "FLUX1": "FLUX",
+            "LUNANEW": "LUNA",
         },
     ),
     "UPBIT": ExchangeFacts(BookEvidence.WHOLE, has_quotes_from_books=True, local_numbers=_ALL, symbols=upbit_symbols),

@@ -8,11 +8,13 @@ from dataclasses import dataclass, field
 
 from relay.errors import PeerError, RetryableError
 from relay.model.kinds.registry import readable_kind
-from relay.model.periods import DAY_NS, check_period
+from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS, check_period
 from relay.model.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
+from relay.tables.port import LAST_ROWS_NS_MAX, SETTLEMENTS_NS_MAX, SUMMARIZED_TICKERS_A_READ, TICKERS_A_READ
+from relay.tables.read.minutes import WEEK_NS
 from relay.tables.schema import VERDICTS_COLUMNS
 from relay.tables.wire.arguments import kind_of
 from relay.tables.wire.declaration import PageBy, TickerScope, reads_for
@@ -24,6 +26,7 @@ SILENCE_NS = 15_000_000_000
 _STALL_NS = 120_000_000_000
 _FILES_TICKERS_MAX = 1_000
 _FILES_NS_MAX = DAY_NS
+_BARS_OF_EACH_MAX = 500
 _READS_MAX = 1024
 _USER_READS_MAX = 64
 
@@ -37,6 +40,8 @@ def check_read(request: ReadRequest) -> None:
     if read.page_by in (PageBy.BARS, PageBy.BAR_STARTS) or request.period_seconds:
         check_period(request.period_seconds)
     _check_verification_request(request)
+    if read.scope is TickerScope.SEVERAL and request.kind != ReadRequest.FILES:
+        _check_comparison_request(request)
     if "pattern" in read.arguments:
         request.text = check_ticker_pattern(request.text)
     if read.scope is TickerScope.ALLOWED:
@@ -70,6 +75,36 @@ def _check_verification_request(request: ReadRequest) -> None:
         request.tickers[:] = [str(parse_ticker(one)) for one in request.tickers]
     if request.verdict not in ("", "agrees", "differs", "unchecked"):
         raise PeerError("expected the verdict agrees, differs or unchecked, or none")
+
+
+def _check_comparison_request(request: ReadRequest) -> None:
+    """These results have no pages, so their size is limited here."""
+    tickers_max = SUMMARIZED_TICKERS_A_READ if request.kind == ReadRequest.MINUTES else TICKERS_A_READ
+    if not 0 < len(request.tickers) <= tickers_max:
+        raise PeerError(f"expected 1 to {tickers_max:,} tickers, got {len(request.tickers):,}")
+    request.tickers[:] = [str(parse_ticker(one)) for one in request.tickers]
+    period_ns = request.period_seconds * SECOND_NS
+    length_ns = request.end - request.start
+    is_week = length_ns == WEEK_NS and not request.start % WEEK_NS
+    if request.kind == ReadRequest.MINUTES and not (is_week and period_ns and _is_step_of_a_day(period_ns)):
+        raise PeerError(
+            "expected one week since 1970, and whole minutes that divide a day", code=ErrorCode.INVALID_RANGE
+        )
+    if request.kind == ReadRequest.LAST_ROWS_OF:
+        needed = ("ticker", "time_ns", kind_of(request).storage.number)
+        if not set(needed) <= set(request.columns):
+            raise PeerError(f"expected the columns {', '.join(needed)} among those to read")
+    lengths_max = {
+        ReadRequest.LAST_ROWS_OF: LAST_ROWS_NS_MAX,
+        ReadRequest.SETTLEMENTS_OF: SETTLEMENTS_NS_MAX,
+        ReadRequest.BARS_OF: _BARS_OF_EACH_MAX * period_ns,
+    }
+    if length_ns > (length_max := lengths_max.get(request.kind, length_ns)):
+        raise PeerError(f"expected at most {length_max // SECOND_NS:,} s; ask in parts", code=ErrorCode.INVALID_RANGE)
+
+
+def _is_step_of_a_day(period_ns: int) -> bool:
+    return not period_ns % MINUTE_NS and not DAY_NS % period_ns
 
 
 @dataclass(slots=True, eq=False)

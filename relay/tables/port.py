@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from relay.model.periods import DAY_NS, MINUTE_NS
 from relay.model.ranges import Range, subtract
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadRequest
@@ -39,6 +40,10 @@ if TYPE_CHECKING:
     from relay.tables.rows.coverage import SeriesCoverage
 
 __all__ = [
+    "LAST_ROWS_NS_MAX",
+    "SETTLEMENTS_NS_MAX",
+    "SUMMARIZED_TICKERS_A_READ",
+    "TICKERS_A_READ",
     "CoverageRow",
     "FeedRange",
     "FeedVersion",
@@ -49,6 +54,12 @@ __all__ = [
     "TableReader",
     "holes_of",
 ]
+
+TICKERS_A_READ = 250
+SUMMARIZED_TICKERS_A_READ = 20
+LAST_ROWS_NS_MAX = 2 * MINUTE_NS
+SETTLEMENTS_NS_MAX = 35 * DAY_NS
+"""The limits of the reads of several tickers, whose results have no pages."""
 
 _LIMIT_OR_ZERO = ArgumentCodec(lambda limit: {"limit": limit}, lambda request: request.limit)
 
@@ -252,6 +263,36 @@ class TableReader(ReadSender):
     )
     def read_verdicts(self, pattern: str, *, within: Range, verdict: str = "", names: Sequence[str] = ()) -> pa.Table:
         """Return the stored verdicts of the days that touch a range; ``names`` selects columns."""
+
+    # Comparisons of an asset's markets
+
+    @served(ReadRequest.ASSETS, results.AsTable(), scope=TickerScope.ALLOWED, if_unsupported=results.no_listings)
+    def read_asset_mapping(self) -> pa.Table:
+        """Return the rows of ``market.assets``."""
+
+    @served(ReadRequest.RECORDED, results.AsTable(), scope=TickerScope.ALLOWED, if_unsupported=results.no_changes)
+    def read_recording_changes(self) -> pa.Table:
+        """Return the rows of ``market.recorded``, oldest first."""
+
+    @served(ReadRequest.MINUTES, results.AsTable(), scope=TickerScope.SEVERAL, if_unsupported=results.no_minutes)
+    def read_minutes(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
+        """Return a week's summaries whose data files are unchanged, in whole days and at the end of each period."""
+
+    @served(ReadRequest.MARKET_CHANGES_OF, results.AsMarkets(), scope=TickerScope.SEVERAL)
+    def market_changes_of(self, tickers: Sequence[str]) -> Sequence[Market]:
+        """Return :meth:`market_changes` of some markets, from one scan."""
+
+    @served(ReadRequest.LAST_ROWS_OF, results.AsTable(), scope=TickerScope.SEVERAL)
+    def read_last_rows_of(self, kind: Kind, tickers: Sequence[str], *, within: Range, names: Sequence[str]) -> pa.Table:
+        """Return each ticker's last row of a short range. ``names`` must include the ticker, number and time."""
+
+    @served(ReadRequest.SETTLEMENTS_OF, results.AsTable(), scope=TickerScope.SEVERAL)
+    def read_settlements_of(self, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return the funding of some tickers, by ticker and time."""
+
+    @served(ReadRequest.BARS_OF, results.AsTable(), scope=TickerScope.SEVERAL)
+    def read_bars_of(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
+        """Return the bars of some tickers by ticker and start, from one scan."""
 
     # Reads that are composed of those above. The local reader overrides them where it can scan less.
 

@@ -37,7 +37,7 @@ from relay.tables.filters import (
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.port import TableReader
 from relay.tables.read.catalog_file import FollowedCatalog
-from relay.tables.read.feed_reads import FeedReads
+from relay.tables.read.comparison_reads import ComparisonReads
 from relay.tables.read.scans import read_scan
 from relay.tables.read.series_reads import count_bars_of, coverage_of
 from relay.tables.rows.coverage import (
@@ -88,7 +88,7 @@ def open_tables(settings: TableSettings) -> LocalTableReader:
     return LocalTableReader(FollowedCatalog(settings))
 
 
-class LocalTableReader(FeedReads, TableReader):
+class LocalTableReader(ComparisonReads, TableReader):
     """A :class:`~relay.tables.port.TableReader` over an Iceberg catalog. One thread at a time."""
 
     @property
@@ -209,7 +209,6 @@ class LocalTableReader(FeedReads, TableReader):
         return bars if limit is None else bars.slice(0, limit)
 
     def read_bars_of(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
-        """Return the bars of some tickers by ticker and start, from one scan."""
         with storage_errors("reading market.ohlc"):
             if (table := open_table(self._catalog.current(), OHLC_TABLE)) is None:
                 return OHLC_COLUMNS.empty_table()
@@ -376,6 +375,9 @@ class LocalTableReader(FeedReads, TableReader):
 
     def market_changes(self, ticker: str) -> Sequence[market_pb2.Market]:
         return [market_of_row(row) for row in self._read_symbol_changes(tickers_filter([ticker])).to_pylist()]
+
+    def market_changes_of(self, tickers: Sequence[str]) -> Sequence[market_pb2.Market]:
+        return [market_of_row(row) for row in self._read_symbol_changes(tickers_filter(tickers)).to_pylist()]
 
     def markets_at(
         self, at_ns: int, *, exchange: str = "", allowed: Sequence[str] = ("*",)

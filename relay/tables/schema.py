@@ -12,16 +12,25 @@ from relay.model.kinds.registry import GAP, STORED_KINDS, TICK
 from relay.model.kinds.storage import SOURCE_COLUMNS, STORED_NUMBER, STORED_TIME, required
 
 __all__ = [
+    "ASSETS_COLUMNS",
+    "ASSETS_TABLE",
     "COVERAGE_COLUMNS",
     "COVERAGE_TABLE",
     "GAPS_COLUMNS",
     "GAPS_TABLE",
+    "MINUTES_COLUMNS",
+    "MINUTES_READ_COLUMNS",
+    "MINUTES_TABLE",
+    "MINUTE_STATES",
+    "MINUTE_SUMS",
     "NAMESPACE",
     "OHLC_COLUMNS",
     "OHLC_KEY",
     "OHLC_TABLE",
     "QUARANTINE_COLUMNS",
     "QUARANTINE_TABLE",
+    "RECORDED_COLUMNS",
+    "RECORDED_TABLE",
     "SERIES_TABLES",
     "SPANS_COLUMNS",
     "SPANS_TABLE",
@@ -51,6 +60,9 @@ GAPS_TABLE = GAP.storage.table
 SPANS_TABLE = "spans"
 TICK_BARS_TABLE = "tick_bars"
 VERDICTS_TABLE = "verdicts"
+ASSETS_TABLE = "assets"
+RECORDED_TABLE = "recorded"
+MINUTES_TABLE = "minutes"
 
 _RANGES = pa.list_(
     pa.field(
@@ -229,6 +241,53 @@ VERDICTS_COLUMNS = pa.schema(
     ]
 )
 """One row for each market, data kind and UTC day that was verified. ``witnesses`` is JSON."""
+ASSETS_COLUMNS = pa.schema(
+    [
+        required("ticker", pa.string()),
+        required("asset", pa.string()),
+        required("multiplier", pa.float64()),
+        required("evidence", pa.string()),
+        required("note", pa.string()),
+        pa.field("contract_size", pa.float64()),
+        required("start_ns", pa.int64()),
+        required("end_ns", pa.int64()),
+    ]
+)
+"""One row for each listing and the asset that its name or its price suggests."""
+RECORDED_COLUMNS = pa.schema(
+    [
+        required("ticker", pa.string()),
+        required("kind", pa.string()),
+        required("since_ns", pa.int64()),
+        required("is_recorded", pa.bool_()),
+    ]
+)
+"""One row for each time from which a series was recorded, or is known not to have been."""
+MINUTE_STATES = (
+    *("bid_price", "bid_amount", "ask_price", "ask_amount", "last_price", "mark_price", "index_price"),
+    *("open_interest", "contract_value", "funding_rate", "funding_interval_seconds", "funding_time_ns"),
+    "derivative_age_ns",
+)
+MINUTE_SUMS = (
+    *("volume", "quote_volume", "stated_quote_volume"),
+    *("long_liquidations", "short_liquidations", "sampled_liquidations"),
+)
+MINUTES_READ_COLUMNS = pa.schema(
+    [
+        required("ticker", pa.string()),
+        required("time_ns", pa.int64()),
+        required("evidence_version", pa.string()),
+        *(required(name, pa.float64()) for name in (*MINUTE_STATES, *MINUTE_SUMS)),
+    ]
+)
+"""What a read of ``market.minutes`` returns. Here ``time_ns`` is the end of a step."""
+MINUTES_COLUMNS = pa.schema(
+    [*MINUTES_READ_COLUMNS, required("files_version", pa.string()), required("week", STORED_TIME)]
+)
+"""A cache with one row for each market and the minute from ``time_ns``: its states at the end, and its sums.
+
+The values are in the market's own units, and NaN where they are not known.
+"""
 TABLE_COLUMNS = {
     OHLC_TABLE: OHLC_COLUMNS,
     COVERAGE_TABLE: COVERAGE_COLUMNS,
@@ -239,6 +298,9 @@ TABLE_COLUMNS = {
     SPANS_TABLE: SPANS_COLUMNS,
     TICK_BARS_TABLE: TICK_BARS_COLUMNS,
     VERDICTS_TABLE: VERDICTS_COLUMNS,
+    ASSETS_TABLE: ASSETS_COLUMNS,
+    RECORDED_TABLE: RECORDED_COLUMNS,
+    MINUTES_TABLE: MINUTES_COLUMNS,
 }
 SERIES_TABLES = {kind.storage.table: kind.storage for kind in STORED_KINDS.values() if kind.storage.number}
 """The tables that are partitioned by day and ticker, and hold each of a ticker's numbers once."""

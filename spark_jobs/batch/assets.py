@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 
 from relay.model.books.samples import grid_of
 from relay.model.periods import DAY_NS
-from relay.model.ranges import Range, intersect
+from relay.model.ranges import Range
 from relay.tables.assets.frames import market_rows
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.notices import grid_notices
@@ -23,7 +23,7 @@ from spark_jobs.batch.shards import Counts, OutputFolder
 
 __all__ = ["AcrossJob", "AssetShard", "asset_times"]
 
-_SHARD_ROWS_MAX = 500_000
+_SHARD_ROWS_MAX = 200_000
 
 
 class AssetShard(NamedTuple):
@@ -65,6 +65,6 @@ class AcrossJob:
 def asset_times(plan: AssetPlan, within: Range, every_ns: int) -> Iterator[range]:
     """Yield the times of each task, for the part of a range in which an asset is stored."""
     count = max(1, min(DAY_NS // every_ns, _SHARD_ROWS_MAX // len(plan.markets)))
-    for span in intersect(within, [plan.stored]):
+    for span in plan.stored_parts(within):
         times = grid_of(span, every_ns)
         yield from (times[start : start + count] for start in range(0, len(times), count))

@@ -41,6 +41,7 @@ from relay.tables.schema import TICKS_TABLE
 from relay.tables.verify.headlines import format_verdict_summary
 from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.verdicts import VerifiedDay
+from spark_jobs.assets.summaries import summarize_at_once
 from spark_jobs.batch.arguments import bar_range, ticker_pattern
 from spark_jobs.batch.audit import audit
 from spark_jobs.batch.plans import (
@@ -112,6 +113,8 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         return _run_verify_job(settings, options)
     if name == "across":
         return _run_across_job(settings, options)
+    if name == "summarize":
+        return _run_summarize_job(settings, options)
     if name in ("book-bars", "sample-books"):
         return _run_book_job(name, settings, options)
     if name in ("join-quotes", "trade-bars"):
@@ -197,6 +200,14 @@ def _run_across_job(settings: JobSettings, options: BatchOptions) -> int:
         click.echo(notice, err=True)
     rows = [{"asset": row.pop("ticker"), **row} for row in sum_counts_by_ticker(counts for counts, _ in results)]
     _report_files({"samples": rows}, options, "sample", [])
+    return 0
+
+
+def _run_summarize_job(settings: JobSettings, options: BatchOptions) -> int:
+    _, _, within = _parse_time_selection(replace(options, tickers=()))
+    patterns = tuple(map(ticker_pattern, options.tickers)) or ("*",)
+    days = summarize_at_once(settings, patterns, within, partial(_map_in_spark, "summarize", settings))
+    click.echo(json.dumps({"market_days": days}) if options.as_json else f"Summarized {days:,} days of markets.")
     return 0
 
 

@@ -23,8 +23,7 @@ from relay.protocol.recordings import BARS
 from relay.tables import TableSettings
 from relay.tables.assets.frames import SAMPLE_COLUMNS, market_rows
 from relay.tables.assets.grid import AssetGrid
-from relay.tables.assets.overview import plan_all_assets
-from relay.tables.assets.plan import AssetPlan, AssetReads, plan_asset
+from relay.tables.assets.plan import AssetPlan, AssetReads, plan_all_assets, with_checked_units
 from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.sampling import sample_asset
 from relay.tables.assets.totals import TOTAL_COLUMNS, all_total_rows
@@ -172,6 +171,7 @@ def _inventory(settings: TableSettings, scope: Scope, *, with_grades: bool) -> l
 
 def _asset_shards(settings: TableSettings, scope: Scope) -> Iterator[tuple[AssetPlan, range]]:
     with closing(open_tables(settings)) as tables:
-        for found in plan_all_assets(AssetReads(tables), AssetQuery("", allowed=scope.patterns), scope.within):
-            plan = plan_asset(tables, found.query, scope.within)
+        reads = AssetReads(tables)
+        for found in plan_all_assets(reads, AssetQuery("", allowed=scope.patterns), scope.within):
+            plan = with_checked_units(reads, found, scope.within)
             yield from ((plan, times) for times in asset_times(plan, scope.within, MINUTE_NS))

@@ -31,6 +31,8 @@ SAMPLE_COLUMNS = pa.schema(
         ("is_sample", pa.bool_()),
         ("missing", NAMES),
         ("time_ns", pa.int64()),
+        ("funding_paid", pa.float64()),
+        ("evidence", pa.string()),
     ]
 )
 """The columns of :func:`market_rows`. Those of depths follow them."""
@@ -46,10 +48,12 @@ def market_rows(grid: AssetGrid) -> pa.Table:
         "exchange": [market.name.exchange for market in plan.markets],
         "market_type": grid.types,
         "quote": grid.currencies,
+        "evidence": [str(market.evidence) for market in plan.markets],
     }
     columns = time_columns(grid, grid.times[at + 1])
     columns |= {name: pa.array(values, pa.string()).take(rows) for name, values in labels.items()}
-    columns |= {name: nullable(grid.values[name].take(cells)) for name in (*_VALUES, *plan.query.depth_columns)}
+    numbers = (*_VALUES, "funding_paid", *plan.query.depth_columns)
+    columns |= {name: nullable(grid.values[name].take(cells)) for name in numbers}
     against = pa.array(grid.basis_against.take(cells), mask=(grid.types == "spot")[rows])
     columns["basis_against"] = pa.array([*grid.tickers, "index"]).take(against)
     columns["is_diverged"] = pa.array(grid.is_diverged.take(cells))

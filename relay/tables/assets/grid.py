@@ -7,11 +7,15 @@ from collections.abc import Iterable, Mapping
 import numpy as np
 
 from relay.model.assets import DOLLARS
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.tables.assets.converters import conversion_rates
 from relay.tables.assets.identity import FUTURE_TOLERANCE
-from relay.tables.assets.markets import Flags, Floats
-from relay.tables.assets.plan import AssetPlan, conversion_rates
+from relay.tables.assets.markets import Flags, Floats, bar_ends
+from relay.tables.assets.plan import AssetPlan
+from relay.tables.assets.presence import is_inside
 from relay.tables.assets.states import Readings
-from relay.tables.assets.units import IN_CURRENCY, expected_since, in_common_units
+from relay.tables.assets.units import IN_CURRENCY, expected_kinds, in_common_units
 from relay.tables.read.rows_before import Times
 
 __all__ = ["DIVERGENCE", "AssetGrid"]
@@ -44,7 +48,8 @@ class AssetGrid:
         self.types = np.array([market.market_type for market in plan.markets])
         self.counts = np.stack([market.counts_at(times) for market in plan.markets])
         self.values: dict[str, Floats] = {}
-        self._expected = [expected_since(market, plan.query) for market in plan.markets]
+        self._kinds = [expected_kinds(market, plan.query) for market in plan.markets]
+        self._expected: dict[tuple[tuple[Kind, ...], ...], Flags] = {}
         with np.errstate(divide="ignore", invalid="ignore"):
             for index, (market, own) in enumerate(zip(plan.markets, readings, strict=True)):
                 self._put(index, in_common_units(market, plan.query, times, own))
@@ -56,12 +61,15 @@ class AssetGrid:
     @property
     def combined_values(self) -> list[str]:
         """The values that are combined over markets."""
-        return list(self._expected[0])
+        return list(self._kinds[0])
 
     def is_expected(self, name: str) -> Flags:
-        """Return where a market offers a value, and has been recorded with it."""
-        since_ns = np.array([[expected[name]] for expected in self._expected])
-        return np.asarray(self.counts & ((self.times >= since_ns) | ~np.isnan(self.values[name])))
+        """Return where a market offers a value, and is recorded, fetched or imported with it."""
+        kinds = tuple(own[name] for own in self._kinds)
+        if kinds not in self._expected:
+            pairs = zip(self.plan.markets, kinds, strict=True)
+            self._expected[kinds] = self.counts & np.stack([market.expects(self.times, *own) for market, own in pairs])
+        return self._expected[kinds]
 
     def is_absent(self, name: str) -> Flags:
         """Return where an expected value is missing."""
@@ -95,11 +103,20 @@ class AssetGrid:
                 for name in IN_CURRENCY:
                     self.values[name][index] *= rates
 
+    def _is_priced(self, index: int) -> Flags:
+        """Return when a market is expected to have a price, or has one by its bars."""
+        market = self.plan.markets[index]
+        is_priced = market.expects(self.times, QUOTE, BOOK, TICK)
+        for bars in market.bars:
+            is_priced |= is_inside(bar_ends(bars), self.times) & ~np.isnan(self.values["price"][index])
+        return np.asarray(is_priced & self.counts[index])
+
     def _bases(self) -> Floats:
         """Compare each contract with its exchange's spot market, or else the oldest one, in the same currency."""
         markets = self.plan.markets
         prices = self.values["price"]
         references = self.values["index_price"].copy()
+        is_priced = {spot: self._is_priced(spot) for spot in np.flatnonzero(self.types == "spot").tolist()}
         for index in np.flatnonzero(self.types != "spot").tolist():
             own = markets[index].name
             ranks = {
@@ -108,8 +125,8 @@ class AssetGrid:
                 if one.market_type == "spot" and self.currencies[spot] == self.currencies[index]
             }
             for spot in sorted(ranks, key=ranks.__getitem__):
-                np.copyto(references[index], prices[spot], where=self.counts[spot])
-                np.copyto(self.basis_against[index], spot, where=self.counts[spot])
+                np.copyto(references[index], prices[spot], where=is_priced[spot])
+                np.copyto(self.basis_against[index], spot, where=is_priced[spot])
         return np.where(references > 0, (prices / references - 1) * 10_000, np.nan)
 
 

@@ -1,143 +1,205 @@
-"""Decides by their prices which markets of one name trade the same asset. It reads through a function.
+"""Decides by their prices which listings of one name trade the same asset. It reads through a function.
 
-Two markets are compared when both first have a price, so neither a call's start nor a later divergence changes that.
+All stored prices count, whatever a call's range, and the result holds for a listing's whole life.
 """
 
 from __future__ import annotations
 
-import heapq
 import math
-from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import replace
-from itertools import combinations
+from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import combinations, product
+from typing import NamedTuple
 
-from relay.model.periods import DAY_NS, SECOND_NS
-from relay.model.ranges import Range, subtract_all
+import numpy as np
+
+from relay.model.range_array import RangeArray
+from relay.model.ranges import ALL_TIME
 from relay.model.times import format_ns
-from relay.tables.assets.markets import AssetMarket
+from relay.tables.assets.listings import Evidence
+from relay.tables.assets.markets import AssetMarket, Floats
+from relay.tables.assets.presence import is_inside
+from relay.tables.read.rows_before import Times
 
-__all__ = ["FUTURE_TOLERANCE", "match_markets"]
+__all__ = ["FUTURE_TOLERANCE", "PriceRatios", "match_markets", "tracking_multiplier"]
 
-PriceRatio = Callable[[AssetMarket, AssetMarket, int], float]
-"""Returns the first market's price of a coin over the second's at a time; NaN if that is not known."""
+PriceRatios = Callable[[AssetMarket, AssetMarket, Times], Floats]
+"""Returns the first market's price of a coin over the second's at ascending times; NaN where that is not known."""
 
 FUTURE_TOLERANCE = 0.25
 """How far the price of a dated future may be from the others."""
 _TOLERANCE = 0.05
-_OFFSETS_S = (0, 10, 60, 600, 3_600, 6 * 3_600, *(86_400 * 2**power for power in range(12)))
-"""When a pair is compared, from its first common time on. A new market's first prices can be far off."""
-_FINAL_NS = DAY_NS
-"""A difference is final after this time, so that the prices of two coins may cross later."""
+_SAMPLES = 32
+_LASTING_SAMPLES = 3
+_LASTING_SHARE = 1 / 3
+"""Markets that have differed are one coin if they agree at consecutive times, and at this share of all."""
+_TRACKING_TOLERANCE = 0.02
+_TRACKING_SHARE = 0.9
+_MULTIPLIERS = (1, 1e3, 1e6, 1e-3, 1e-6)
+
+
+class _CommonTime(NamedTuple):
+    """Two markets both have a price at the multiples of a step in some ranges."""
+
+    ranges: RangeArray
+    step_ns: int
+
+    def times(self, count: int) -> Times:
+        """Return up to so many evenly spread times."""
+        starts = self.ranges.starts
+        lengths = self.ranges.ends - starts
+        reached = lengths.cumsum()
+        offsets = ((np.arange(count) + 0.5) / count * reached[-1]).astype(np.int64)
+        places = reached.searchsorted(offsets, "right")
+        inner = (self.ranges.ends[places] - reached[places] + offsets) // self.step_ns * self.step_ns
+        times = np.unique(np.where(inner < starts[places], inner + self.step_ns, inner))
+        return np.asarray(times[is_inside(self.ranges, times)])
+
+
+class _Difference(NamedTuple):
+    ratio: float
+    time_ns: int
 
 
 def match_markets(
-    markets: Sequence[AssetMarket], ratio: PriceRatio, span: Range, included: Collection[str] = ()
-) -> tuple[list[AssetMarket], dict[str, str]]:
-    """Return the markets of the asset, and why each other one is left out.
+    markets: Sequence[AssetMarket],
+    ratios: PriceRatios,
+    *,
+    agreed: Collection[int] = (),
+    differed: Mapping[int, str] | None = None,
+) -> list[tuple[Evidence, str]]:
+    """Return each market's evidence, and the reason if it is another coin.
 
-    Of several coins with one name, the asset is the one on most exchanges. ``included`` markets need no agreement.
+    Of several coins with one name, the asset is the one on most exchanges. A market that cannot be compared with it
+    counts by its name.
+
+    Args:
+        agreed: the indices of the markets that are known to be one coin.
+        differed: by index, the reasons of those that are known to be another.
     """
-    by_age = sorted(markets, key=lambda market: (market.stored.start_ns, market.ticker))
-    groups = _Groups([market for market in by_age if market.ticker not in included])
-    groups.compare(ratio, span.end_ns)
-    members, left_out = groups.choose(span)
-    members += [market for market in by_age if market.ticker in included]
-    return sorted(members, key=lambda market: market.ticker), left_out
+    groups = _Groups(markets, agreed, (differed or {}) if agreed else {})
+    groups.compare(ratios)
+    return groups.conclude()
+
+
+def tracking_multiplier(market: AssetMarket, member: AssetMarket, ratios: PriceRatios) -> float | None:
+    """Return the factor by which a market's price follows that of an asset's member, if there is one."""
+    for common in _common_times(market, member)[:1]:
+        for count in (1, _SAMPLES):
+            found = ratios(market, member, common.times(count))
+            found = found[~np.isnan(found)]
+            shares = {one: np.abs(found / one - 1) <= _TRACKING_TOLERANCE for one in _MULTIPLIERS}
+            tracking = [one for one, is_near in shares.items() if is_near.sum() >= _TRACKING_SHARE * len(found)]
+            if not tracking:
+                return None
+        if len(found) >= _LASTING_SAMPLES:
+            return tracking[0]
+    return None
 
 
 class _Groups:
-    """Sets of markets whose prices have agreed. A market is its index, and lower ones are older."""
+    """Sets of markets whose prices agree. A market is its index."""
 
-    def __init__(self, markets: Sequence[AssetMarket]) -> None:
+    def __init__(self, markets: Sequence[AssetMarket], agreed: Collection[int], differed: Mapping[int, str]) -> None:
         self._markets = markets
-        self._groups = [frozenset([index]) for index in range(len(markets))]
-        self._since_ns = [0] * len(markets)
-        self._differences: dict[tuple[int, int], tuple[int, float]] = {}
+        self._agreed = frozenset(agreed)
+        self._decided = self._agreed | differed.keys()
+        self._groups = [self._agreed if index in agreed else frozenset([index]) for index in range(len(markets))]
+        self._reasons = {(index, other): text for index, text in differed.items() for other in agreed}
+        """Why the first market of each pair is not the second one's coin."""
 
-    def compare(self, ratio: PriceRatio, end_ns: int) -> None:
+    def compare(self, ratios: PriceRatios) -> None:
         markets = self._markets
-        pairs = combinations(range(len(markets)), 2)
-        for time_ns, older, newer in heapq.merge(*(self._comparisons(*pair, end_ns) for pair in pairs)):
-            if len(self._groups[older]) == len(markets):
-                return
-            if newer in self._groups[older] or self._have_differed(older, newer, time_ns - _FINAL_NS):
+        pairs = (pair for pair in combinations(range(len(markets)), 2) if not self._decided.issuperset(pair))
+        commons = {(one, other): _common_times(markets[one], markets[other]) for one, other in pairs}
+        commons = {pair: own for pair, own in commons.items() if own}
+        # Futures come last, and the longest common time is the best evidence.
+        for one, other in sorted(commons, key=lambda pair: (self._has_dated(pair), -commons[pair][0].ranges.length_ns)):
+            if other in self._groups[one] or self._have_differed(self._groups[one], self._groups[other]):
                 continue
-            is_dated = "future" in (markets[older].market_type, markets[newer].market_type)
+            is_dated = self._has_dated((one, other))
             # A future's wide tolerance must not join two coins that are each near its price.
-            if is_dated and self._has_undated(older) and self._has_undated(newer):
+            if is_dated and self._has_undated(one) and self._has_undated(other):
                 continue
-            found = ratio(markets[newer], markets[older], time_ns)
-            if abs(found - 1) <= (FUTURE_TOLERANCE if is_dated else _TOLERANCE):
-                self._unite(older, newer, time_ns)
-            elif not math.isnan(found):
-                self._differences.setdefault((newer, older), (time_ns, found))
-                self._differences.setdefault((older, newer), (time_ns, 1 / found))
+            tolerance = FUTURE_TOLERANCE if is_dated else _TOLERANCE
+            self._note(one, other, _compare(markets[one], markets[other], commons[one, other], ratios, tolerance))
 
-    def choose(self, span: Range) -> tuple[list[AssetMarket], dict[str, str]]:
-        markets = self._markets
-        chosen = max(self._groups, key=lambda group: self._rank(group, span), default=frozenset[int]())
-        members = [replace(markets[index], since_ns=self._since_ns[index]) for index in chosen]
-        others = [index for index in range(len(markets)) if index not in chosen]
-        return members, {markets[index].ticker: self._reason(index, chosen) for index in others}
+    def conclude(self) -> list[tuple[Evidence, str]]:
+        ranked = sorted(set(self._groups), key=self._rank, reverse=True)
+        members = frozenset[int]()
+        for group in ranked:
+            if not self._have_differed(group, members):
+                members |= group
+        proved = ranked[0] if ranked and (len(ranked[0]) > 1 or ranked[0] == self._agreed) else frozenset()
+        return [
+            (Evidence.PRICES if index in proved else Evidence.NAME, "")
+            if index in members
+            else (Evidence.OTHER_COIN, self._reason(index, members))
+            for index in range(len(self._markets))
+        ]
 
-    def _comparisons(self, older: int, newer: int, end_ns: int) -> Iterator[tuple[int, int, int]]:
-        priced = self._markets[older].priced
-        common = subtract_all(priced, subtract_all(priced, self._markets[newer].priced))
-        offsets = iter(_OFFSETS_S)
-        due_ns = common[0].start_ns + next(offsets) if common else 0
-        for span in common:
-            # Whole seconds let the pairs share their reads.
-            while (time_ns := -(-max(due_ns, span.start_ns) // SECOND_NS) * SECOND_NS) < min(span.end_ns, end_ns):
-                yield time_ns, older, newer
-                if (offset_s := next(offsets, None)) is None:
-                    return
-                due_ns = time_ns + offset_s * SECOND_NS
+    def _note(self, one: int, other: int, result: _Difference | bool) -> None:
+        if isinstance(result, _Difference):
+            for first, second, ratio in ((one, other, result.ratio), (other, one, 1 / result.ratio)):
+                self._reasons[first, second] = (
+                    f"its price was {ratio:.4g} times that of {self._markets[second].ticker} at "
+                    f"{format_ns(result.time_ns)}, so it is another coin or has another multiplier"
+                )
+        elif result:
+            united = self._groups[one] | self._groups[other]
+            for index in united:
+                self._groups[index] = united
+
+    def _has_dated(self, indices: Sequence[int]) -> bool:
+        return any(self._markets[index].market_type == "future" for index in indices)
 
     def _has_undated(self, index: int) -> bool:
         return any(self._markets[one].market_type != "future" for one in self._groups[index])
 
-    def _have_differed(self, one: int, other: int, before_ns: int) -> bool:
+    def _have_differed(self, some: frozenset[int], others: frozenset[int]) -> bool:
         return any(
-            time_ns < before_ns and first in self._groups[one] and second in self._groups[other]
-            for (first, second), (time_ns, _) in self._differences.items()
+            (one in some and other in others) or (one in others and other in some) for one, other in self._reasons
         )
 
-    def _unite(self, one: int, other: int, time_ns: int) -> None:
-        joining = min(self._groups[one], self._groups[other], key=lambda group: (len(group), -min(group)))
-        united = self._groups[one] | self._groups[other]
-        if self._is_unproved(joining, united - joining, time_ns):
-            for index in joining:
-                self._since_ns[index] = time_ns
-        for index in united:
-            self._groups[index] = united
-
-    def _is_unproved(self, joining: frozenset[int], others: frozenset[int], time_ns: int) -> bool:
-        """Return whether a group counts only from this agreement on.
-
-        The oldest market, and markets that have agreed with each other, keep their past, unless they opened far off.
-        """
-        if len(joining) == 1 and min(joining) > min(others):
-            return True
-        is_new = self._markets[min(joining)].stored.start_ns >= time_ns - _FINAL_NS
-        return is_new and self._have_differed(min(joining), min(others), time_ns)
-
-    def _rank(self, group: frozenset[int], span: Range) -> tuple[bool, int, int, bool, int]:
+    def _rank(self, group: frozenset[int]) -> tuple[int, int, int, int]:
         markets = [self._markets[index] for index in group]
-        # Markets without rows in the range still outrank a known namesake, or an outage would swap the coin.
-        has_namesake = any(first in group and second not in group for first, second in self._differences)
-        is_present = has_namesake or any(market.stored.end_ns > span.start_ns for market in markets)
-        exchanges = {market.name.exchange for market in markets}
-        return is_present, len(exchanges), len(markets), any(market.priced for market in markets), -min(group)
+        oldest_ns = min(max(market.stored.start_ns, market.life.start_ns) for market in markets)
+        return len({market.name.exchange for market in markets}), len(markets), -oldest_ns, -min(group)
 
-    def _reason(self, index: int, chosen: frozenset[int]) -> str:
-        for other in sorted(chosen):
-            if (index, other) in self._differences:
-                time_ns, ratio = self._differences[index, other]
-                return (
-                    f"its price was {ratio:.4g} times that of {self._markets[other].ticker} at {format_ns(time_ns)}, "
-                    "so it is another coin or has another multiplier"
-                )
-        return (
-            "its price could not be compared; that needs prices of the same time, and for another currency a stored "
-            "market that converts it"
-        )
+    def _reason(self, index: int, members: frozenset[int]) -> str:
+        own = [text for (one, other), text in self._reasons.items() if one == index and other in members]
+        peers = sorted(self._markets[one].ticker for one in self._groups[index] if one != index)
+        if own or not peers:
+            return own[0] if own else "its price has differed from those of the asset's markets"
+        return f"its price agrees with that of {peers[0]}, which is another coin"
+
+
+def _common_times(one: AssetMarket, other: AssetMarket) -> list[_CommonTime]:
+    """Return when both markets have a price, the longest time first."""
+    found = [
+        _CommonTime(own.without(theirs.holes(ALL_TIME)), math.lcm(own_step_ns, their_step_ns))
+        for (own_step_ns, own), (their_step_ns, theirs) in product(one.priced.items(), other.priced.items())
+    ]
+    return sorted((common for common in found if common.ranges), key=lambda common: -common.ranges.length_ns)
+
+
+def _compare(
+    one: AssetMarket, other: AssetMarket, commons: Sequence[_CommonTime], ratios: PriceRatios, tolerance: float
+) -> _Difference | bool:
+    """Return how two markets differ; else whether they agree. One agreement in the middle of their time suffices."""
+    for common in commons:
+        if (np.abs(ratios(one, other, common.times(1)) - 1) <= tolerance).any():
+            return True
+        times = common.times(_SAMPLES)
+        found = ratios(one, other, times)
+        if (is_known := ~np.isnan(found)).any():
+            agrees = np.abs(found[is_known] - 1) <= tolerance
+            if agrees.all() or _is_lasting(agrees):
+                return True
+            last = np.flatnonzero(is_known)[~agrees][-1]
+            return _Difference(float(found[last]), int(times[last]))
+    return False
+
+
+def _is_lasting(agrees: np.ndarray) -> bool:
+    has_run = np.convolve(agrees, np.ones(_LASTING_SAMPLES, np.int64)).max() == _LASTING_SAMPLES
+    return bool(has_run and agrees.mean() >= _LASTING_SHARE)

@@ -6,16 +6,19 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from relay.model.kinds.registry import DERIVATIVE, OPEN_INTEREST
+from relay.model.kinds.registry import DERIVATIVE, FUNDING, OPEN_INTEREST, QUOTE, TICK, kind_word
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
+from relay.model.range_array import RangeArray
 from relay.model.ranges import length_ns
 from relay.model.times import format_ns
 from relay.model.venues import usual_unit
 from relay.tables.assets.grid import AssetGrid
+from relay.tables.assets.listings import Evidence
 from relay.tables.assets.plan import AssetPlan
+from relay.tables.assets.presence import is_inside
 from relay.tables.assets.sizes import jump_notice
 
-__all__ = ["grid_notices", "plan_notices", "value_notices"]
+__all__ = ["grid_notices", "name_notices", "plan_notices", "value_notices"]
 
 _OUTLIER_FACTOR = 5
 _DOMINANCE_FACTOR = 20
@@ -42,9 +45,6 @@ def grid_notices(grid: AssetGrid) -> list[str]:
     is_quoted = grid.is_expected("mid")[:, 1:]
     has_interest = grid.is_expected("open_interest").any()
     for index, market in enumerate(grid.plan.markets):
-        if _has_uncounted_rows(grid, index):
-            since = format_ns(market.since_ns)
-            notices.append(f"{market.ticker} is left out before {since}, when its price first agreed with the others'")
         if not grid.counts[index, 1:].any():
             continue
         texts = list(_market_notices(grid, index))
@@ -54,7 +54,18 @@ def grid_notices(grid: AssetGrid) -> list[str]:
         if has_interest and is_contract and market.first_ns(DERIVATIVE, OPEN_INTEREST) > grid.times[-1]:
             texts.append("is not in the total of open interest: its derivative tickers are not recorded")
         notices += [f"{market.ticker} {text}" for text in texts]
-    return [*notices, *value_notices(grid).values()]
+    return [*notices, *name_notices(grid), *value_notices(grid).values()]
+
+
+def name_notices(grid: AssetGrid) -> list[str]:
+    """Name the markets that are combined with others although no price shows that they trade the same coin."""
+    counts = grid.counts[:, 1:]
+    is_combined = (counts & (counts.sum(axis=0) > 1)).any(axis=1)
+    markets = zip(grid.plan.markets, is_combined, strict=True)
+    tickers = [market.ticker for market, is_used in markets if is_used and market.evidence is Evidence.NAME]
+    if not tickers:
+        return []
+    return [f"no price shows that these trade the same coin as the others, so they count by name: {', '.join(tickers)}"]
 
 
 def value_notices(grid: AssetGrid, *, only_funding: bool = False) -> dict[tuple[str, str], str]:
@@ -65,13 +76,6 @@ def value_notices(grid: AssetGrid, *, only_funding: bool = False) -> dict[tuple[
             if text := check(grid, index):
                 notices[ticker, check.__name__] = f"{ticker} {text}"
     return notices
-
-
-def _has_uncounted_rows(grid: AssetGrid, index: int) -> bool:
-    """Return whether the totals lack a market for over a minute after its first row, at some time of the grid."""
-    market = grid.plan.markets[index]
-    times = grid.times[1:]
-    return bool(((times > market.stored.start_ns + MINUTE_NS) & (times < market.since_ns)).any())
 
 
 def _market_notices(grid: AssetGrid, index: int) -> Iterator[str]:
@@ -89,6 +93,20 @@ def _market_notices(grid: AssetGrid, index: int) -> Iterator[str]:
             yield f"has changed its contract size to {size:g}, up to a day before {format_ns(from_ns)}"
     if counts[-1] and market.stored.end_ns < times[-1] - DAY_NS and np.isnan(grid.values["price"][index, -1]):
         yield f"has nothing stored after {format_ns(market.stored.end_ns)}; exclude it if you no longer record it"
+    for kind in (DERIVATIVE, QUOTE, TICK):
+        series = market.series.get(kind.name)
+        is_stored = is_inside(RangeArray.of(series.covered if series else ()), times)
+        if is_stored.any() and not market.expects(times, kind).any():
+            yield f"is in no total of {kind_word(kind.name)}: those rows come from a subscription, not a recording"
+    if grid.is_expected("funding_paid")[index, 1:].any() and not _has_settled_rates(grid, index):
+        yield "lacks settled rates: their intervals are unknown; fetch them, or import their file with --complete"
+
+
+def _has_settled_rates(grid: AssetGrid, index: int) -> bool:
+    """Return whether a market has such a rate, or has no settlements to take one from."""
+    stored = grid.plan.markets[index].series[FUNDING.name].span
+    is_stored = (grid.times > stored.start_ns + DAY_NS) & (grid.times < stored.end_ns)
+    return not is_stored.any() or not np.isnan(grid.values["settled_funding_rate"][index]).all()
 
 
 def _unknown_size(grid: AssetGrid, index: int) -> str:
@@ -96,7 +114,7 @@ def _unknown_size(grid: AssetGrid, index: int) -> str:
         return ""
     if grid.plan.markets[index].sizes:
         return "lacks amounts: the stated value of its candles, trades or open interest contradicts its contract size"
-    return "lacks amounts: no market list has its contract size"
+    return "lacks amounts: no market list has its contract size; state it with `relay data set-asset`"
 
 
 def _interest_outlier(grid: AssetGrid, index: int) -> str:

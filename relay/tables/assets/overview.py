@@ -1,72 +1,163 @@
-"""The spread of funding between exchanges, for all stored assets at one time."""
+"""All assets that have derivative tickers, at one time: their spreads of funding, and the values of each market."""
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
 import pyarrow as pa
 
 from relay.errors import PeerError
-from relay.model.assets import asset_of_market
-from relay.model.kinds.registry import DERIVATIVE
-from relay.model.ranges import Range
-from relay.model.times import TIME_NS_MAX, format_ns
+from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, QUOTE, TICK
+from relay.model.periods import DAY_NS, HOUR_NS, HOUR_SECONDS
+from relay.model.ranges import Range, subtract
+from relay.model.times import format_ns
+from relay.model.venues import is_inverse_future
 from relay.protocol.codes import ErrorCode
-from relay.protocol.v1.market_pb2 import Market
-from relay.tables.assets.frames import NAMES
+from relay.tables.assets.bulk_reads import PreparedSampler, read_bars_by_ticker, read_last_tickers, read_settlements
+from relay.tables.assets.feed_readings import without_price
+from relay.tables.assets.frames import market_rows, nullable
 from relay.tables.assets.grid import AssetGrid
-from relay.tables.assets.markets import group_series
+from relay.tables.assets.markets import AssetMarket, unknown_values
 from relay.tables.assets.notices import value_notices
-from relay.tables.assets.plan import AssetPlan, AssetReads, match_stored
+from relay.tables.assets.paid_funding import paid_until_ns, ranked, ranking_row
+from relay.tables.assets.plan import AssetPlan, AssetReads, plan_all_assets
 from relay.tables.assets.query import AssetQuery
-from relay.tables.assets.totals import funding_spread_rows
+from relay.tables.assets.settlements import Settlements
+from relay.tables.assets.sizes import with_size_checked_by
+from relay.tables.assets.states import Readings, first_known
 from relay.tables.port import TableReader
 
-__all__ = ["plan_all_assets", "rank_by_funding_spread"]
+__all__ = ["market_overview", "rank_by_funding_spread"]
 
-
-def plan_all_assets(reads: AssetReads, template: AssetQuery, span: Range, *, kind: str = "") -> list[AssetPlan]:
-    """Return a plan for each asset that has a kind stored. The template's asset is ignored."""
-    stored = group_series(reads.tables.inventory("*", kind=kind), span.end_ns)
-    reads.cache_groups(DERIVATIVE)
-    states: defaultdict[str, list[Market]] = defaultdict(list)
-    for state in reads.tables.markets_at(min(span.end_ns, TIME_NS_MAX)):
-        states[state.market_id].append(state)
-    tickers: defaultdict[str, list[str]] = defaultdict(list)
-    for ticker in filter(template.is_allowed, stored):
-        native_symbol = states[ticker][-1].native_symbol if states[ticker] else ""
-        tickers[asset_of_market(ticker, native_symbol).asset].append(ticker)
-    plans = (
-        match_stored(reads, replace(template, asset=asset), {ticker: stored[ticker] for ticker in own}, states, span)
-        for asset, own in sorted(tickers.items())
-    )
-    return [plan for plan in plans if plan.markets]
+_PAID_DAYS = (7, 30)
+_OVERVIEW_COLUMNS = (
+    *("time", "asset", "ticker", "exchange", "market_type", "quote", "price", "basis_bps", "basis_against"),
+    *("funding_rate", "open_interest", "open_interest_value", "is_diverged", "missing", "evidence", "time_ns"),
+)
 
 
 def rank_by_funding_spread(tables: TableReader, template: AssetQuery, at_ns: int) -> tuple[pa.Table, list[str]]:
-    """Return a row for each asset with derivative tickers, the widest spread first, and the notices.
+    """Return a row for each asset with a funding rate, the widest spread first, and the notices.
 
     Raises:
         PeerError: UNKNOWN_SYMBOL, if there is none.
     """
     reads = AssetReads(tables)
-    # A grid begins with the time before its first. Repeating the time saves a read of each market.
-    times = np.array([at_ns, at_ns])
-    rows = []
-    notices: list[str] = []
-    for plan in plan_all_assets(reads, template, Range(at_ns, at_ns + 1), kind=DERIVATIVE.name):
-        readings = (reads.sampler(market, "exchange").contract(times) for market in plan.markets)
-        prices = {ticker: reads.sampler(one, "exchange").prices(times) for ticker, one in plan.converters.items()}
-        grid = AssetGrid(plan, times, readings, prices)
-        notices += value_notices(grid, only_funding=True).values()
-        row = funding_spread_rows(grid).drop_columns(["added", "removed"])
-        rows.append(row.append_column("left_out", pa.array([sorted(plan.left_out)], NAMES)))
-    if not rows:
+    plans = _plans_with_funding(reads, template, at_ns)
+    plans = [replace(plan, markets=[one for one in plan.markets if one.market_type != "spot"]) for plan in plans]
+    settlements = read_settlements(reads, _markets_of(plans), Range(at_ns, at_ns + 1))
+    grids = list(_grids(reads, plans, at_ns, settlements))
+    notices = [text for grid in grids for text in value_notices(grid, only_funding=True).values()]
+    return ranked(list(map(ranking_row, grids))), notices
+
+
+def market_overview(tables: TableReader, template: AssetQuery, at_ns: int) -> tuple[pa.Table, list[str]]:
+    """Return a row for each market of those assets, and the notices.
+
+    Besides values of ``across``, it has the price's change and the traded value in the last 24 hours, which come from
+    bars of an hour, and the funding that was paid in the last 7 and 30 days.
+    """
+    reads = AssetReads(tables)
+    plans = _plans_with_funding(reads, template, at_ns)
+    markets = _markets_of(plans)
+    hour_ns = at_ns // HOUR_NS * HOUR_NS
+    with_bars = [one.ticker for one in markets if any(bars.period_seconds == HOUR_SECONDS for bars in one.bars)]
+    bars = read_bars_by_ticker(reads, with_bars, HOUR_SECONDS, Range(max(0, hour_ns - DAY_NS - 2 * HOUR_NS), hour_ns))
+    plans = [replace(plan, markets=[_with_checked_size(one, bars) for one in plan.markets]) for plan in plans]
+    settlements = read_settlements(reads, markets, Range(at_ns - (_PAID_DAYS[-1] + 1) * DAY_NS, at_ns + 1))
+    parts = []
+    notices = []
+    for grid in _grids(reads, plans, at_ns, settlements):
+        rows = market_rows(grid).select(_OVERVIEW_COLUMNS)
+        for name, values in (_day_values(grid, bars, hour_ns) | _paid_values(grid, settlements, at_ns)).items():
+            rows = rows.append_column(name, nullable(values[grid.counts[:, -1]]))
+        parts.append(rows)
+        notices += [f"{ticker} is left out: {why}" for ticker, why in grid.plan.left_out.items()]
+        notices += value_notices(grid).values()
+    return pa.concat_tables(parts).combine_chunks(), notices
+
+
+def _plans_with_funding(reads: AssetReads, template: AssetQuery, at_ns: int) -> list[AssetPlan]:
+    """Return the assets that have a funding rate then. If none has, those whose rates come from a subscription."""
+    times = np.array([at_ns])
+    plans = plan_all_assets(reads, template, Range(at_ns, at_ns + 1))
+    found = [plan for plan in plans if any(one.expects(times, DERIVATIVE, FUNDING)[0] for one in plan.markets)]
+    found = found or [plan for plan in plans if any(DERIVATIVE.name in one.series for one in plan.markets)]
+    if not found:
         raise PeerError(
             f"expected derivative tickers that are stored by {format_ns(at_ns)}, found none; "
             "run `relay record add --top 20`, and wait two minutes",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )
-    return pa.concat_tables(rows).sort_by([("partial_spread", "descending"), ("asset", "ascending")]), notices
+    return found
+
+
+def _markets_of(plans: Sequence[AssetPlan]) -> list[AssetMarket]:
+    return [market for plan in plans for market in plan.markets]
+
+
+def _grids(
+    reads: AssetReads, plans: Sequence[AssetPlan], at_ns: int, settlements: Mapping[str, Settlements]
+) -> Iterator[AssetGrid]:
+    # A grid begins with the time before its first. Repeating the time saves a read of each market.
+    times = np.array([at_ns, at_ns])
+    tickers = read_last_tickers(reads, _markets_of(plans), at_ns)
+    reads.cache_groups(DERIVATIVE)
+    prices: dict[str, np.ndarray] = {}
+
+    def read(market: AssetMarket) -> Readings:
+        if not market.counts_at(times)[0]:
+            return {}
+        sampler = PreparedSampler(reads, market, at_ns, tickers.get(market.ticker), settlements.get(market.ticker))
+        found = sampler.contract(times) | sampler.settled(np.full(3, at_ns))
+        if not market.series.keys().isdisjoint((QUOTE.name, BOOK.name, TICK.name)) or np.isnan(found["mark_price"][0]):
+            found |= sampler.best_levels(times) | {"last_price": unknown_values(len(times))}
+            if len(without_price(found)):
+                found["last_price"] = first_known(sampler.last_trades(times), sampler.bar_closes(times))
+        return found
+
+    for plan in plans:
+        for ticker in plan.converters.keys() - prices.keys():
+            prices[ticker] = reads.sampler(plan.converters[ticker], "exchange").prices(times)
+        yield AssetGrid(plan, times, map(read, plan.markets), prices)
+
+
+def _with_checked_size(market: AssetMarket, bars: Mapping[str, Readings]) -> AssetMarket:
+    return with_size_checked_by(market, bars[market.ticker]) if market.ticker in bars else market
+
+
+def _day_values(grid: AssetGrid, bars: Mapping[str, Readings], hour_ns: int) -> Readings:
+    """Return the change since the close of 24 whole hours ago, and the value of the newest 24 bars."""
+    changes = unknown_values(len(grid.tickers))
+    values = unknown_values(len(grid.tickers))
+    for index, market in enumerate(grid.plan.markets):
+        if (own := bars.get(market.ticker)) is None:
+            continue
+        starts = own["start_ns"]
+        for close in own["close"][starts == hour_ns - DAY_NS - HOUR_NS]:
+            changes[index] = grid.values["price"][index, -1] * market.multiplier / close - 1
+        # The bar of the last hour may not have been fetched yet.
+        end_ns = hour_ns if starts[-1] == hour_ns - HOUR_NS else hour_ns - HOUR_NS
+        if _has_all_bars(market, Range(end_ns - DAY_NS, end_ns)):
+            prices = 1 if is_inverse_future(market.name) else own["close"]
+            estimates = own["volume"] * prices * grid.values["contract_size"][index, -1]
+            traded = estimates if is_inverse_future(market.name) else first_known(own["quote_volume"], estimates)
+            values[index] = traded[(starts >= end_ns - DAY_NS) & (starts < end_ns)].sum()
+    return {"price_change_24h": changes, "quote_volume_24h": values}
+
+
+def _has_all_bars(market: AssetMarket, span: Range) -> bool:
+    own = next(bars for bars in market.bars if bars.period_seconds == HOUR_SECONDS)
+    return not subtract(span, [*own.covered, *own.provisional, *own.from_ticks])
+
+
+def _paid_values(grid: AssetGrid, settlements: Mapping[str, Settlements], at_ns: int) -> Readings:
+    markets = grid.plan.markets
+    end_ns = paid_until_ns(markets, at_ns)
+    found = {f"funding_paid_{days}d": unknown_values(len(markets)) for days in _PAID_DAYS}
+    for index, market in enumerate(markets):
+        for days, values in zip(_PAID_DAYS, found.values(), strict=True) if market.ticker in settlements else ():
+            values[index] = settlements[market.ticker].paid(np.array([end_ns - days * DAY_NS, end_ns]))[0]
+    return found

@@ -18,14 +18,15 @@ from relay.model.ranges import Range, intersect
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.model.venues import is_inverse_future, usual_unit
 from relay.tables.assets.markets import AssetMarket, Floats
-from relay.tables.assets.states import StateSampler, float_column
+from relay.tables.assets.states import Readings, StateSampler, float_column
 from relay.tables.port import TableReader
 from relay.tables.read.rows_before import Times
 from relay.tables.values import StoredSeries
 
-__all__ = ["jump_notice", "with_checked_sizes", "with_earlier_jump"]
+__all__ = ["jump_notice", "with_checked_sizes", "with_earlier_jump", "with_size_checked_by"]
 
 _CANDLES_MAX = 100
+_CANDLE_VALUES = ("low", "high", "volume", "quote_volume")
 _TOLERANCE = 1.1
 """Some exchanges round or estimate the quote volume."""
 _JUMP_FACTOR = 5
@@ -35,10 +36,9 @@ _DAILY_FACTOR = 1.4
 """A day in which the open interest has changed less is not searched for a jump."""
 
 
-def with_checked_sizes(tables: TableReader, market: AssetMarket, stored: Sequence[StoredSeries]) -> AssetMarket:
+def with_checked_sizes(tables: TableReader, market: AssetMarket) -> AssetMarket:
     """Compare each listed size with the first fetched candles of its time, whatever the call's range."""
-    bars = [series for series in stored if series.ticker == market.ticker and series.period_seconds]
-    if market.market_type == "spot" or not (bars and market.sizes):
+    if market.market_type == "spot" or not (market.bars and market.sizes):
         return market
     changes_ns = [from_ns for from_ns, _ in market.sizes[1:]]
     # The list is read once a day, so the day before a change may have either size.
@@ -46,10 +46,22 @@ def with_checked_sizes(tables: TableReader, market: AssetMarket, stored: Sequenc
     ends_ns = [*(from_ns - DAY_NS for from_ns in changes_ns), TIME_NS_MAX]
     verdicts = {}
     for (_, size), start_ns, end_ns in zip(market.sizes, starts_ns, ends_ns, strict=True):
-        candles = _first_candles(tables, bars, Range(start_ns, max(start_ns, end_ns)))
+        candles = _first_candles(tables, market.bars, Range(start_ns, max(start_ns, end_ns)))
         if candles is not None:
-            verdicts[size] = _is_confirmed(size, candles, is_inverse=is_inverse_future(market.name))
+            verdicts[size] = _is_confirmed(market, size, {name: float_column(candles, name) for name in _CANDLE_VALUES})
     return replace(market, size_verdicts=verdicts)
+
+
+def with_size_checked_by(market: AssetMarket, candles: Readings) -> AssetMarket:
+    """Compare the newest listed size with the candles of the last day, unless it has changed since they began."""
+    is_usable = (candles["volume"] > 0) & (candles["quote_volume"] > 0) & (candles["is_stated"] > 0)
+    if market.market_type == "spot" or not (market.sizes and is_usable.any()):
+        return market
+    from_ns, size = market.sizes[-1]
+    if len(market.sizes) > 1 and from_ns > candles["start_ns"][0]:
+        return market
+    usable = {name: candles[name][is_usable] for name in _CANDLE_VALUES}
+    return replace(market, size_verdicts={size: _is_confirmed(market, size, usable)})
 
 
 def with_earlier_jump(sampler: StateSampler, market: AssetMarket, start_ns: int) -> AssetMarket:
@@ -104,9 +116,9 @@ def _first_candles(tables: TableReader, bars: Sequence[StoredSeries], within: Ra
     return None
 
 
-def _is_confirmed(size: float, candles: pa.Table, *, is_inverse: bool) -> bool:
+def _is_confirmed(market: AssetMarket, size: float, candles: Readings) -> bool:
     """Return whether the size gives most candles a mean price between their low and their high."""
-    prices = float_column(candles, "quote_volume") / float_column(candles, "volume") / size
-    low = 1 if is_inverse else float_column(candles, "low")
-    high = 1 if is_inverse else float_column(candles, "high")
+    prices = candles["quote_volume"] / candles["volume"] / size
+    low = 1 if is_inverse_future(market.name) else candles["low"]
+    high = 1 if is_inverse_future(market.name) else candles["high"]
     return bool(((prices > low / _TOLERANCE) & (prices < high * _TOLERANCE)).mean() >= 0.5)

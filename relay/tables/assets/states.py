@@ -7,6 +7,7 @@ from functools import cached_property, partial
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.model.books.bars import prices_near_mid
 from relay.model.books.confirmation import StoredQuotes
@@ -18,12 +19,16 @@ from relay.model.kinds.openinterest.value import SAMPLE_SECONDS
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, OPEN_INTEREST, QUOTE, TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.model.venues import is_inverse_future
-from relay.tables.assets.markets import AssetMarket, Flags, Floats, unknown_values
+from relay.tables.assets.markets import AssetMarket, Flags, Floats, bar_ends, unknown_values
+from relay.tables.assets.presence import is_inside
+from relay.tables.assets.settlements import SETTLEMENT_COLUMNS, SETTLEMENT_REACH_NS, Settlements
 from relay.tables.read.exchange_clock import UNKNOWN, ExchangeClock
 from relay.tables.read.quote_joins import QUOTE_REACH_NS, QuoteLookup, QuoteSources, quotes_at
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.decimal_columns import as_floats
+from relay.tables.values import StoredSeries
 from relay.tables.verify.reads import MarketReads
 
 __all__ = [
@@ -35,6 +40,7 @@ __all__ = [
     "book_depths",
     "first_known",
     "float_column",
+    "settlement_arrays",
 ]
 
 Readings = dict[str, Floats]
@@ -51,6 +57,9 @@ SETTLING_NS = 5 * MINUTE_NS
 """Within this time of a settlement, an exchange announces the next."""
 
 _TRADE_AGE_MAX_NS = 5 * MINUTE_NS
+"""How long the last trade, or the close of a bar, gives the price."""
+_SKIPPED_BARS_MIN = 5_000
+"""With fewer bars between two times, reading on costs less than a read for each."""
 
 
 def float_column(rows: pa.Table, name: str) -> Floats:
@@ -58,6 +67,12 @@ def float_column(rows: pa.Table, name: str) -> Floats:
     column = rows[name]
     floats = as_floats(column) if pa.types.is_decimal(column.type) else column.cast(pa.float64(), safe=False)
     return np.asarray(floats.to_numpy(), np.float64)
+
+
+def settlement_arrays(rows: pa.Table) -> tuple[Times, Floats, Floats, Flags]:
+    """Return the arguments of :class:`Settlements`, given rows of funding."""
+    is_special = np.asarray(rows["is_special"].fill_null(fill_value=False).to_numpy(), np.bool_)
+    return rows["time_ns"].to_numpy(), float_column(rows, "rate"), float_column(rows, "interval_seconds"), is_special
 
 
 def first_known(preferred: Floats, other: Floats) -> Floats:
@@ -89,7 +104,8 @@ class StateSampler:
     def books(self, times: Times, depth_bps: Sequence[int]) -> Floats:
         """Return a row for each number of a quote, and then for the depth of bids and asks within each distance."""
         found = np.full((len(times), len(QUOTE_NUMBERS) + 2 * len(depth_bps)), np.nan)
-        places = np.flatnonzero(times >= self._market.first_ns(BOOK))
+        if not len(places := np.flatnonzero(times >= self._market.first_ns(BOOK))):
+            return found.T
         quotes = StoredQuotes(self._reads.reader(QUOTE))
         by_receipt = self._clock == "receipt"
         cursors = cursors_at_times(self._reads.reader(BOOK), times[places].tolist(), quotes, by_receipt=by_receipt)
@@ -104,14 +120,15 @@ class StateSampler:
         """Return the derivative tickers. Fetched mark prices and open interest stand in where those are missing."""
         found = self.last_rows(DERIVATIVE, CONTRACT_VALUES, times)
         found["derivative_age_ns"] = found.pop("age_ns")
-        found["mark_price"] = first_known(found["mark_price"], self._fetched_marks(times))
-        fetched = self.last_rows(OPEN_INTEREST, ("amount", "quote_amount"), times)
-        amounts = np.where(fetched["age_ns"] < SAMPLE_SECONDS * SECOND_NS, fetched["amount"], np.nan)
-        amounts[amounts == 0] = np.nan
-        found["open_interest"] = first_known(found["open_interest"], amounts)
-        found["contract_value"] = fetched["quote_amount"] / amounts
-        settled = self.last_rows(FUNDING, ("rate", "interval_seconds"), times)
-        found["settled_rate_per_second"] = settled["rate"] / settled["interval_seconds"]
+        if MARK.name in self._market.series and np.isnan(found["mark_price"]).any():
+            found["mark_price"] = first_known(found["mark_price"], self._fetched_marks(times))
+        found["contract_value"] = unknown_values(len(times))
+        if OPEN_INTEREST.name in self._market.series:
+            fetched = self.last_rows(OPEN_INTEREST, ("amount", "quote_amount"), times)
+            amounts = np.where(fetched["age_ns"] < SAMPLE_SECONDS * SECOND_NS, fetched["amount"], np.nan)
+            amounts[amounts == 0] = np.nan
+            found["open_interest"] = first_known(found["open_interest"], amounts)
+            found["contract_value"] = fetched["quote_amount"] / amounts
         seconds = found["funding_interval_seconds"]
         due = found["funding_time_ns"]
         is_unstated = np.isnan(seconds) & (due > 0)
@@ -122,17 +139,46 @@ class StateSampler:
             seconds[is_unstated] = self._announced_intervals(times[is_unstated], due[is_unstated].astype(np.int64))
         return found
 
+    def settled(self, edges: Times) -> Readings:
+        """Return the last settlement's rate at each time after the first, and the funding paid since the one before."""
+        if (settlements := self.settlements(Range(int(edges[0]), int(edges[-1]) + 1))) is None:
+            return {}
+        rates, seconds, _ = settlements.last(edges[1:])
+        return {"settled_rate_per_second": rates / seconds, "funding_paid": settlements.paid(edges)}
+
+    def settlements(self, within: Range) -> Settlements | None:
+        """Return the settlements that the times of a range need. They have no time of receipt."""
+        if (series := self._market.series.get(FUNDING.name)) is None or self._clock == "receipt":
+            return None
+        wider = Range(max(0, within.start_ns - SETTLEMENT_REACH_NS), within.end_ns)
+        pages = list(self._reads.pages(FUNDING, wider, SETTLEMENT_COLUMNS))
+        rows = pa.concat_tables(pages) if pages else FUNDING.storage.columns.empty_table()
+        return Settlements(*settlement_arrays(rows), series.covered)
+
+    def bar_closes(self, times: Times) -> Floats:
+        """Return the close of a bar that has just ended. Long periods are read first, because they have fewer rows."""
+        closes = unknown_values(len(times))
+        for bars in sorted(self._market.bars, key=lambda one: -one.period_seconds) if self._clock != "receipt" else ():
+            period_ns = bars.period_seconds * SECOND_NS
+            ends = times // period_ns * period_ns
+            is_wanted = np.isnan(closes) & (times - ends <= _TRADE_AGE_MAX_NS) & is_inside(bar_ends(bars), ends)
+            places = np.flatnonzero(is_wanted)
+            jumps = np.flatnonzero(np.diff(ends[places]) // period_ns > _SKIPPED_BARS_MIN) + 1
+            for close in filter(len, np.split(places, jumps)):
+                closes[close] = self._closes(bars, ends[close] - period_ns)
+        return closes
+
     def last_trades(self, times: Times) -> Floats:
         """Return the price of the last trade, if it is recent."""
         trades = self.last_rows(TICK, ("price",), times)
         return np.where(trades["age_ns"] <= _TRADE_AGE_MAX_NS, trades["price"], np.nan)
 
     def prices(self, times: Times) -> Floats:
-        """Return the mid price; else the mark price; else that of the last trade."""
+        """Return the mid price; else the mark price; else that of the last trade or bar."""
         prices = unknown_values(len(times))
-        for source in (self._mids, self._marks, self._fetched_marks, self.last_trades):
-            places = np.flatnonzero(np.isnan(prices))
-            prices[places] = source(times[places])
+        for source in (self._mids, self._marks, self._fetched_marks, self.last_trades, self.bar_closes):
+            if len(places := np.flatnonzero(np.isnan(prices))):
+                prices[places] = source(times[places])
         return np.where(prices > 0, prices, np.nan)
 
     def last_rows(self, kind: Kind, names: Sequence[str], times: Times) -> Readings:
@@ -158,9 +204,10 @@ class StateSampler:
         if (series := self._market.series.get(FUNDING.name)) is None or not series.covered:
             return unknown_values(len(times))
         stored_times = np.minimum(times, series.covered[-1].end_ns - 1)
-        settled = self.last_rows(FUNDING, ("interval_seconds",), stored_times)
-        step_ns = due - (stored_times - settled["age_ns"])
-        seconds = settled["interval_seconds"]
+        if (settlements := self.settlements(Range(int(stored_times[0]), int(stored_times[-1]) + 1))) is None:
+            return unknown_values(len(times))
+        _, seconds, ages_ns = settlements.last(stored_times)
+        step_ns = due - (stored_times - ages_ns)
         return np.where(np.abs(step_ns - seconds * SECOND_NS) < MINUTE_NS, seconds, np.nan)
 
     def _announced_intervals(self, times: Times, due: Times) -> Floats:
@@ -179,6 +226,15 @@ class StateSampler:
         distinct, places = np.unique(times, return_inverse=True)
         announced = self.last_rows(DERIVATIVE, ("funding_time_ns",), distinct)["funding_time_ns"]
         return np.asarray(np.abs(announced[places] - due) < SECOND_NS)
+
+    def _closes(self, bars: StoredSeries, starts: Times) -> Floats:
+        within = Range(int(starts[0]), int(starts[-1]) + 1)
+        rows, _, _ = self._reads.tables.read_bars_since(bars.ticker, bars.period_seconds, within=within)
+        rows = rows.select(("start", "close", "is_final", "incomplete"))
+        rows = rows.filter(pc.field("is_final") & ~pc.field("incomplete"))
+        stored = np.append(rows["start"].cast(pa.int64()).to_numpy() * 1_000, -1)
+        places = stored[:-1].searchsorted(starts)
+        return np.where(stored[places] == starts, np.append(float_column(rows, "close"), np.nan)[places], np.nan)
 
     def _mids(self, times: Times) -> Floats:
         best = self.best_levels(times)

@@ -15,10 +15,17 @@ from relay.model.kinds.storage import STORED_TIME
 from relay.tables.assets.frames import NAMES, listed_names, nullable, time_columns
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import Flags, Floats
-from relay.tables.assets.units import IN_CURRENCY
+from relay.tables.assets.units import IN_CURRENCY, SETTLED_VALUES
 from relay.tables.read.rows_before import Times
 
-__all__ = ["TOTAL_COLUMNS", "all_total_rows", "best_quote_rows", "funding_spread_rows", "total_rows"]
+__all__ = [
+    "TOTAL_COLUMNS",
+    "all_total_rows",
+    "best_quote_rows",
+    "funding_paid_rows",
+    "funding_spread_rows",
+    "total_rows",
+]
 
 TOTAL_COLUMNS = pa.schema(
     [
@@ -31,7 +38,7 @@ TOTAL_COLUMNS = pa.schema(
         ("time_ns", pa.int64()),
     ]
 )
-_NOT_SUMMED = ("mid", "funding_rate")
+_NOT_SUMMED = ("mid", "funding_rate", *SETTLED_VALUES)
 
 
 def total_rows(grid: AssetGrid, name: str) -> pa.Table:
@@ -64,8 +71,14 @@ def best_quote_rows(grid: AssetGrid) -> pa.Table:
 
 
 def funding_spread_rows(grid: AssetGrid) -> pa.Table:
-    """Return the widest difference between the funding rates of two exchanges at each time."""
-    rates = np.where(grid.is_expected("funding_rate"), grid.values["funding_rate"], np.nan)
+    """Return the widest difference between the funding rates of two exchanges at each time.
+
+    A market without derivative tickers takes part with the rate of its last settlement.
+    """
+    is_announced = grid.is_expected("funding_rate")
+    is_settled = grid.is_expected("settled_funding_rate") & ~is_announced
+    rates = np.where(is_settled, grid.values["settled_funding_rate"], np.nan)
+    rates = np.where(is_announced, grid.values["funding_rate"], rates)
     exchanges = np.unique([market.name.exchange for market in grid.plan.markets], return_inverse=True)[1]
     highest = _index_of_highest(rates)
     lowest = _index_of_highest(-rates)
@@ -76,7 +89,7 @@ def funding_spread_rows(grid: AssetGrid) -> pa.Table:
     highest = np.where(is_wider, other_highest, highest)
     lowest = np.where(is_wider, lowest, other_lowest)
     spreads = _at(rates, highest) - _at(rates, lowest)
-    absent = grid.is_absent("funding_rate")
+    absent = (is_announced | is_settled) & np.isnan(rates)
     columns = {
         "spread": _unless_absent(spreads, absent),
         "partial_spread": nullable(spreads),
@@ -85,7 +98,27 @@ def funding_spread_rows(grid: AssetGrid) -> pa.Table:
         "lowest_rate": nullable(_at(rates, lowest)),
         "lowest_ticker": _tickers(grid, lowest),
     }
-    return _summary(grid, columns, grid.is_expected("funding_rate"), absent)
+    rows = _summary(grid, columns, is_announced | is_settled, absent)
+    return rows.append_column("settled", listed_names(grid.tickers, is_settled[:, 1:]))
+
+
+def funding_paid_rows(grid: AssetGrid) -> pa.Table:
+    """Return for each market with settlements the sum of the funding that was paid in the grid's steps."""
+    expected = grid.is_expected("funding_paid")[:, 1:]
+    rows = np.flatnonzero(expected.any(axis=1))
+    paid = grid.values["funding_paid"][rows, 1:]
+    is_known = ~np.isnan(paid)
+    partial = np.where(is_known.any(axis=1), paid.sum(axis=1, where=is_known), np.nan)
+    return pa.table(
+        {
+            "asset": pa.repeat(grid.plan.query.asset, len(rows)),
+            "ticker": pa.array(grid.tickers).take(rows),
+            "paid": nullable(np.where(is_known.all(axis=1), partial, np.nan)),
+            "partial_paid": nullable(partial),
+            "steps": is_known.sum(axis=1),
+            "missing_steps": (~is_known).sum(axis=1),
+        }
+    )
 
 
 def _summed_values(grid: AssetGrid) -> list[str]:

@@ -8,20 +8,22 @@ from functools import partial
 import numpy as np
 
 from relay.model.exchanges import facts_of
-from relay.model.kinds.registry import BOOK, DERIVATIVE, LIQUIDATION, OPEN_INTEREST, QUOTE, TICK
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, LIQUIDATION, OPEN_INTEREST, QUOTE, TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
-from relay.model.scaled import INT64_MAX
 from relay.model.venues import is_inverse_future
 from relay.tables.assets.markets import AssetMarket, Floats, unknown_values
 from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.states import Readings, first_known
 from relay.tables.read.rows_before import Times
 
-__all__ = ["IN_CURRENCY", "expected_since", "in_common_units"]
+__all__ = ["IN_CURRENCY", "SETTLED_VALUES", "expected_kinds", "in_common_units"]
 
 _PRICES = ("price", "mid", "bid_price", "ask_price", "mark_price", "index_price")
 IN_CURRENCY = (*_PRICES, "quote_volume", "open_interest_value")
 """The values that are in a market's quote currency."""
+SETTLED_VALUES = ("settled_funding_rate", "funding_paid")
+_OVERDUE_NS = 15 * MINUTE_NS
 _TRADE_TOLERANCE = 0.01
 _INTEREST_TOLERANCE = 0.3
 """A fetched value of open interest is up to five minutes older than the price that it is compared with."""
@@ -30,6 +32,7 @@ _INTEREST_TOLERANCE = 0.3
 def in_common_units(market: AssetMarket, query: AssetQuery, times: Times, readings: Readings) -> Readings:
     """Return a market's values. Readings that are not given count as unknown."""
     own = defaultdict(partial(unknown_values, len(times)), readings)
+    _drop_stale_tickers(own, times)
     own["mid"] = (own["bid_price"] + own["ask_price"]) / 2
     own["price"] = first_known(first_known(own["mid"], own["mark_price"]), own["last_price"])
     mark = first_known(own["mark_price"], own["price"])
@@ -55,17 +58,30 @@ def in_common_units(market: AssetMarket, query: AssetQuery, times: Times, readin
     return values | _funding(own, times, query.funding_period_ns / SECOND_NS)
 
 
-def expected_since(market: AssetMarket, query: AssetQuery) -> dict[str, int]:
-    """Return for each value that is combined over markets from when this one is missing without it."""
+def expected_kinds(market: AssetMarket, query: AssetQuery) -> dict[str, tuple[Kind, ...]]:
+    """Return for each value that is combined over markets the kinds with which this one is missing without it."""
     interest = (DERIVATIVE, OPEN_INTEREST) if market.has_open_interest else (OPEN_INTEREST,)
     return {
-        "mid": market.first_ns(QUOTE, BOOK),
-        "funding_rate": market.first_ns(DERIVATIVE) if market.market_type == "perpetual" else INT64_MAX,
-        **dict.fromkeys(("open_interest", "open_interest_value"), market.first_ns(*interest)),
-        **dict.fromkeys(("volume", "quote_volume"), market.first_ns(TICK)),
-        **dict.fromkeys(("long_liquidations", "short_liquidations"), market.first_ns(LIQUIDATION)),
-        **dict.fromkeys(query.depth_columns, market.first_ns(BOOK)),
+        "mid": (QUOTE, BOOK),
+        "funding_rate": (DERIVATIVE,) if market.market_type == "perpetual" else (),
+        **dict.fromkeys(("open_interest", "open_interest_value"), interest),
+        **dict.fromkeys(("volume", "quote_volume"), (TICK,)),
+        **dict.fromkeys(("long_liquidations", "short_liquidations"), (LIQUIDATION,)),
+        **dict.fromkeys(query.depth_columns, (BOOK,)),
+        **dict.fromkeys(SETTLED_VALUES, () if query.clock == "receipt" else (FUNDING,)),
     }
+
+
+def _drop_stale_tickers(own: Readings, times: Times) -> None:
+    """Most mute channels look complete. But a working one announces the next settlement soon after the last."""
+    age_ns = own["derivative_age_ns"]
+    overdue_ns = first_known(times - own["funding_time_ns"], age_ns - own["funding_interval_seconds"] * SECOND_NS)
+    if not (is_overdue := overdue_ns > _OVERDUE_NS).any():
+        return
+    own["funding_rate"] = np.where(is_overdue, np.nan, own["funding_rate"])
+    # A feed that merges several channels may still have its prices.
+    for name in ("mark_price", "index_price", "open_interest"):
+        own[name] = np.where(is_overdue & (age_ns > _OVERDUE_NS), np.nan, own[name])
 
 
 def _confirmed_sizes(listed: Floats, own: Readings, by_interest: Floats) -> Floats:
@@ -89,4 +105,5 @@ def _funding(own: Readings, times: Times, period_seconds: float) -> Readings:
         "funding_interval_seconds": seconds,
         "stated_funding_rate": own["funding_rate"],
         "settled_funding_rate": own["settled_rate_per_second"] * period_seconds,
+        "funding_paid": own["funding_paid"],
     }

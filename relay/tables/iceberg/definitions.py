@@ -12,7 +12,15 @@ from pyiceberg.table.sorting import UNSORTED_SORT_ORDER, NullOrder, SortField, S
 from pyiceberg.transforms import BucketTransform, DayTransform, IdentityTransform, MonthTransform, Transform
 
 from relay.tables.iceberg.internals import iceberg_schema
-from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TICK_BARS_TABLE, VERDICTS_TABLE
+from relay.tables.schema import (
+    COVERAGE_TABLE,
+    MINUTES_TABLE,
+    OHLC_TABLE,
+    SERIES_TABLES,
+    SPANS_TABLE,
+    TICK_BARS_TABLE,
+    VERDICTS_TABLE,
+)
 
 __all__ = ["TICKER_BUCKETS", "TableDefinition", "define_table"]
 
@@ -38,6 +46,7 @@ _PARTITIONED_BY = {
     SPANS_TABLE: [_SOURCE, _END_DAY],
     # Partition by verdict, so that each read's query for differing days opens no file while there are none.
     VERDICTS_TABLE: [_Partitioning("verdict", IdentityTransform(), "verdict")],
+    MINUTES_TABLE: [_Partitioning("week", DayTransform(), "week_day")],
     **{name: [_TIME_DAY, _TICKER_BUCKET] for name in SERIES_TABLES},
 }
 _SORTED_BY = {OHLC_TABLE: ("ticker", "start")} | {name: ("ticker", one.number) for name, one in SERIES_TABLES.items()}

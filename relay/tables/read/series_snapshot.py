@@ -89,6 +89,17 @@ class SeriesSnapshot:
         with storage_errors(self._error_context):
             return {file.path for file in files_in_time_order(self._table, ticker, within)} if self._table else set()
 
+    def files(self, within: Range) -> list[IndexedFile]:
+        """Return the files that may hold any ticker's rows of a range."""
+        with storage_errors(self._error_context):
+            return list(files_in_time_order(self._table, None, within)) if self._table else []
+
+    @property
+    def delete_files_version(self) -> str:
+        """Empty, unless another engine has deleted rows without replacing their files."""
+        with storage_errors(self._error_context):
+            return str(self._table.metadata.current_snapshot_id) if self._table and self._has_deletes else ""
+
     def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
         """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
 

@@ -12,15 +12,22 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.tables.schema import SYMBOL_CHANGES_TABLE, SYMBOL_TABLE, TABLE_COLUMNS, VERDICTS_TABLE
+from relay.tables.schema import (
+    ASSETS_TABLE,
+    MINUTES_TABLE,
+    RECORDED_TABLE,
+    SYMBOL_CHANGES_TABLE,
+    SYMBOL_TABLE,
+    TABLE_COLUMNS,
+    VERDICTS_TABLE,
+)
 
 __all__ = ["MARKED_TABLES", "MARK_PREFIX", "ImportMark", "import_marks", "without_simulated"]
 
 MARK_PREFIX = "market-relay.imported."
+_UNMARKED_TABLES = (SYMBOL_TABLE, SYMBOL_CHANGES_TABLE, VERDICTS_TABLE, ASSETS_TABLE, RECORDED_TABLE, MINUTES_TABLE)
 MARKED_TABLES = tuple(
-    name
-    for name, columns in TABLE_COLUMNS.items()
-    if "ticker" in columns.names and name not in (SYMBOL_TABLE, SYMBOL_CHANGES_TABLE, VERDICTS_TABLE)
+    name for name, columns in TABLE_COLUMNS.items() if "ticker" in columns.names and name not in _UNMARKED_TABLES
 )
 
 

@@ -45,6 +45,9 @@ __all__ = [
     "AsTicks",
     "ResultCodec",
     "TableReply",
+    "no_changes",
+    "no_listings",
+    "no_minutes",
     "no_verdicts",
     "unchecked_files",
 ]
@@ -303,6 +306,27 @@ def no_verdicts(_arguments: Mapping[str, Any]) -> pa.Table:
     from relay.tables.schema import VERDICTS_COLUMNS
 
     return VERDICTS_COLUMNS.empty_table()
+
+
+def no_listings(_arguments: Mapping[str, Any]) -> pa.Table:
+    """Return the result for a reader that is too old to serve the mapping of assets."""
+    from relay.tables.schema import ASSETS_COLUMNS
+
+    return ASSETS_COLUMNS.empty_table()
+
+
+def no_changes(_arguments: Mapping[str, Any]) -> pa.Table:
+    """Return the result for a reader that is too old to tell when recordings began and ended."""
+    from relay.tables.schema import RECORDED_COLUMNS
+
+    return RECORDED_COLUMNS.empty_table()
+
+
+def no_minutes(_arguments: Mapping[str, Any]) -> pa.Table:
+    """Return the result for a reader that is too old to serve summaries."""
+    from relay.tables.schema import MINUTES_READ_COLUMNS
+
+    return MINUTES_READ_COLUMNS.empty_table()
 
 
 def unchecked_files(arguments: Mapping[str, Any]) -> list[CheckResult]:

@@ -12,12 +12,12 @@ from relay.model.contracts import matches_market
 from relay.protocol.envelope import EnvelopeError, decode, encode
 from relay.protocol.recordings import recorded_series, series_added_ns, series_since_ns
 from relay.protocol.registry import Channel
-from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest
+from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest, RecordingState
 from relay.tables.rows.deleted import Deletion
 from relay.transport import Poller, SocketKind, new_context, open_socket, receive, send
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["fetch_recordings", "would_be_refetched"]
+__all__ = ["fetch_recording_states", "fetch_recordings", "would_be_refetched"]
 
 _REPLY_TIMEOUT_S = 10
 
@@ -37,6 +37,12 @@ def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> b
 
 def fetch_recordings(settings: JobSettings) -> list[Recording] | None:
     """Return the recordings of all users; None if no manager answers."""
+    states = fetch_recording_states(settings)
+    return None if states is None else [state.recording for state in states]
+
+
+def fetch_recording_states(settings: JobSettings) -> list[RecordingState] | None:
+    """Like :func:`fetch_recordings`, with the tickers that each stands for."""
     # Ask only an explicitly configured manager, because one at the default address may manage other tables.
     if "manager_request_endpoint" not in settings.model_fields_set:
         return None
@@ -47,13 +53,13 @@ def fetch_recordings(settings: JobSettings) -> list[Recording] | None:
         for endpoint in split_endpoints(settings.manager_request_endpoint):
             sockets.append(open_socket(context, SocketKind.DEALER, connect=[endpoint], server="manager"))
             opened.callback(sockets[-1].close, 0)
-        recordings: list[Recording] = []
+        states: list[RecordingState] = []
         offset = 0
         while (page := _request_recordings_page(sockets, offset)) is not None:
-            recordings += [state.recording for state in page.states]
+            states += page.states
             offset = page.next_offset
             if not offset:
-                return recordings
+                return states
     return None
 
 

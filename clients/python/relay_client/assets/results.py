@@ -114,10 +114,23 @@ class AssetSamples(Tabular):
         return self._summary("best quotes", best_quote_rows(self._grid))
 
     def funding_spreads(self) -> AssetSummary:
-        """Return the widest difference between the funding rates of two exchanges at each time."""
+        """Return the widest difference between the funding rates of two exchanges at each time.
+
+        ``settled`` names the markets that have no derivative tickers then, and take part with their last settlement.
+        """
         from relay.tables.assets.totals import funding_spread_rows
 
         return self._summary("funding spreads", funding_spread_rows(self._grid))
+
+    def funding_paid(self) -> AssetSummary:
+        """Return for each market with stored settlements the sum of its column ``funding_paid``.
+
+        ``paid`` is null if a step lacks that value, and ``partial_paid`` is the sum of the other steps.
+        """
+        from relay.tables.assets.totals import funding_paid_rows
+
+        rows = funding_paid_rows(self._grid)
+        return AssetSummary(f"funding paid of {self.asset}", self.warning, self.is_simulated, rows, "ticker")
 
     @cached_property
     def _rows(self) -> pa.Table:

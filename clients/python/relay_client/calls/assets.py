@@ -16,7 +16,7 @@ from relay_client.assets.flows import (
     read_asset,
     read_funding_spreads,
     read_live_plan,
-    spread_time_ns,
+    spread_time_or_range,
     warned,
 )
 from relay_client.assets.live import LiveSampler
@@ -55,6 +55,7 @@ class AssetCalls:
         clock: SampleClock = "exchange",
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
+        fetch: bool = False,
         timeout: float | None = None,
     ) -> AssetSamples:
         """Return all stored markets of an asset in common units.
@@ -70,6 +71,7 @@ class AssetCalls:
             funding_period: the time that funding rates are for; ``365d`` annualizes them.
             include: markets that count whatever their name and price, each with the coins that its price is for.
             exclude: tickers or patterns that do not count.
+            fetch: first fetch the funding, open interest and prices that the exchanges have of the range.
 
         Raises:
             PeerError: UNKNOWN_SYMBOL, if no market of the asset is stored.
@@ -84,7 +86,7 @@ class AssetCalls:
             exclude=exclude,
         )
         times = asset_times(start, end, last, unit, every)
-        return warned(run(read_asset(self._context, query, times, timeout_s=timeout), timeout))
+        return warned(run(read_asset(self._context, query, times, fetch=fetch, timeout_s=timeout), timeout))
 
     def best_quotes(
         self,
@@ -115,6 +117,9 @@ class AssetCalls:
         self,
         *,
         at: TimeLike | None = None,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
         unit: TimeUnit | None = None,
         funding_period: SpanLike = "8h",
         exclude: str | Iterable[str] = (),
@@ -124,10 +129,12 @@ class AssetCalls:
 
         Args:
             at, unit: the time; by default a minute ago.
+            start, end, last: a range instead. Each rate is then the mean of the funding that was paid in it.
             funding_period, exclude: as in :meth:`across`.
         """
         template = AssetQuery.of_all_assets(funding_period=funding_period, exclude=exclude)
-        reading = read_funding_spreads(self._context, template, spread_time_ns(at, unit), timeout_s=timeout)
+        when = spread_time_or_range(at, start, end, last, unit)
+        reading = read_funding_spreads(self._context, template, when, timeout_s=timeout)
         return warned(run(reading, timeout))
 
     def live_across(
@@ -202,6 +209,7 @@ class AsyncAssetCalls:
         clock: SampleClock = "exchange",
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
+        fetch: bool = False,
         timeout: float | None = None,
     ) -> AssetSamples:
         """Return all stored markets of an asset in common units; see :meth:`relay_client.Client.across`."""
@@ -215,7 +223,7 @@ class AsyncAssetCalls:
             exclude=exclude,
         )
         times = asset_times(start, end, last, unit, every)
-        return warned(await run_async(read_asset(self._context, query, times, timeout_s=timeout), timeout))
+        return warned(await run_async(read_asset(self._context, query, times, fetch=fetch, timeout_s=timeout), timeout))
 
     async def best_quotes(
         self,
@@ -242,6 +250,9 @@ class AsyncAssetCalls:
         self,
         *,
         at: TimeLike | None = None,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
         unit: TimeUnit | None = None,
         funding_period: SpanLike = "8h",
         exclude: str | Iterable[str] = (),
@@ -249,7 +260,8 @@ class AsyncAssetCalls:
     ) -> AssetSummary:
         """Rank all stored assets by their spread of funding; see :meth:`relay_client.Client.funding_spreads`."""
         template = AssetQuery.of_all_assets(funding_period=funding_period, exclude=exclude)
-        reading = read_funding_spreads(self._context, template, spread_time_ns(at, unit), timeout_s=timeout)
+        when = spread_time_or_range(at, start, end, last, unit)
+        reading = read_funding_spreads(self._context, template, when, timeout_s=timeout)
         return warned(await run_async(reading, timeout))
 
     async def live_across(

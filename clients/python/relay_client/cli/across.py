@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 
 __all__ = ["command"]
 
-_ONLY_STORED = ("start", "end", "last", "clock")
-_ONLY_WITH_ASSET = ("start", "last", "every", "depth_bps", "clock", "quote", "include", "total", "best", "live")
+_ONLY_STORED = ("start", "end", "last", "clock", "fetch")
+_ONLY_WITH_ASSET = ("fetch", "every", "depth_bps", "clock", "quote", "include", "total", "best", "live")
 
 
 @click.command("across")
 @click.argument("asset", required=False)
 @click.option("--start", help="First time: ISO 8601 with Z or an offset; a date alone is midnight UTC.")
-@click.option("--end", help="Only times before this; without ASSET, the time of the table. [default: a minute ago]")
+@click.option("--end", help="Only times before this; without a range, the time of the ranking. [default: a minute ago]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 1h or 30d before the end. [default: one interval]")
 @click.option("--every", help="The interval, such as 1s or 1h. [default: 1m; 1s with --live]")
 @click.option("--quote", help="Convert prices to this currency, where a stored market has the rate.")
@@ -41,6 +41,7 @@ _ONLY_WITH_ASSET = ("start", "last", "every", "depth_bps", "clock", "quote", "in
 @click.option("--clock", type=click.Choice(["exchange", "receipt"]), help="[default: exchange; receipt with --best]")
 @click.option("--include", multiple=True, metavar="TICKER=COINS", help="Count this market, whose price is for COINS.")
 @click.option("--exclude", multiple=True, metavar="PATTERN", help="Leave these markets out.")
+@click.option("--fetch", is_flag=True, help="First fetch the funding, open interest and prices of the range.")
 @click.option("--total", metavar="VALUE", help="Give the total of a value, such as open_interest or volume.")
 @click.option("--best", is_flag=True, help="Give the best bid and offer over all exchanges.")
 @click.option("--live", is_flag=True, help="Follow the live feeds until Ctrl-C.")
@@ -54,6 +55,7 @@ def command(
 
     \b
     relay across
+    relay across --last 30d
     relay across PEPE
     relay across BTC --last 30d --total open_interest --output interest.csv
 
@@ -65,7 +67,7 @@ def command(
     if live:
         _refuse((*_ONLY_STORED, "output"), "with --live")
     if best:
-        _refuse(("total", "depth_bps", "funding_period"), "with --best")
+        _refuse(("total", "depth_bps", "funding_period", "fetch"), "with --best")
     check_output(output)
     address = {name: options.pop(name) for name in ("host", "request_port", "subscribe_port", "config")}
     options["include"] = parse_included(options["include"])
@@ -95,7 +97,7 @@ def _results(
     client: Client, asset: str | None, given: dict[str, Any], *, is_best: bool, is_live: bool
 ) -> Iterable[AssetSamples | AssetSummary]:
     if asset is None:
-        at = given.pop("end", None)
+        at = None if given.keys() & {"start", "last"} else given.pop("end", None)
         return [client.funding_spreads(at=at, **given)]
     given.setdefault("every", "1s" if is_live else "1m")
     if is_live:

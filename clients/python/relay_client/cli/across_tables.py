@@ -15,7 +15,7 @@ __all__ = ["print_newest"]
 _Row = Mapping[str, Any]
 _TIMES_SHOWN = 20
 _NARROW_BPS = 0.01
-_MARKS = ("absent", "diverged", "added", "removed", "left_out")
+_MARKS = ("absent", "diverged", "added", "removed", "left_out", "by_name")
 
 
 def print_newest(found: AssetSamples | AssetSummary, funding_period: str) -> None:
@@ -31,11 +31,17 @@ def print_newest(found: AssetSamples | AssetSummary, funding_period: str) -> Non
     if not len(rows):
         click.echo("no market has such data at these times; a new recording needs up to three minutes")
         return
-    times = rows["time_ns"].unique()[-1 if isinstance(found, AssetSamples) else -_TIMES_SHOWN :]
+    times = rows["time_ns"].unique()
+    if "spread" not in rows.column_names:
+        times = times[-1 if isinstance(found, AssetSamples) else -_TIMES_SHOWN :]
     newest = rows.filter(pc.is_in(rows["time_ns"], times))
     shown = newest.to_pylist()
     columns = _columns(rows.column_names, funding_period)
     missing = {name for row in shown for name in row.get("missing", ())}
+    if "partial_spread" in columns and not any(
+        row["spread"] is None and row["partial_spread"] is not None for row in shown
+    ):
+        del columns["partial_spread"]
     names = [name for name in columns if name in missing or newest[name].null_count < len(newest)]
     if len(times) == 1 and "time" in names:
         names.remove("time")
@@ -64,6 +70,7 @@ def _columns(names: list[str], period: str) -> dict[str, tuple[str, Callable[[An
             "spread_bps": ("spread bp", _spread),
             "basis_bps": ("basis bp", "{:z.1f}".format),
             "funding_rate": (f"funding {period}", _percent),
+            "settled_funding_rate": ("last settled", _percent),
             "open_interest": ("open interest", _number),
             "volume": ("volume", _number),
             **{name: (name.replace("_", " "), _number) for name in names if "_depth_" in name},
@@ -72,10 +79,12 @@ def _columns(names: list[str], period: str) -> dict[str, tuple[str, Callable[[An
         return {
             "asset": ("asset", str),
             "spread": ("spread", _percent),
+            "partial_spread": ("without absent", _percent),
             "highest_rate": ("highest", _percent),
             "highest_ticker": ("at", str),
             "lowest_rate": ("lowest", _percent),
             "lowest_ticker": ("at", str),
+            **({"paid_spread": ("paid in all", _percent)} if "paid_spread" in names else {}),
             "markets": ("markets", _number),
         }
     if "total" in names:
@@ -110,6 +119,8 @@ def _marks(row: _Row) -> str:
     marks = [f"{name.replace('_', ' ')}: {', '.join(row[name])}" for name in _MARKS if row.get(name)]
     if row.get("is_diverged"):
         marks.append("diverged")
+    if row.get("evidence") == "name":
+        marks.append("by name")
     if "total" in row and row["is_sample"]:
         marks.append("only a sample")
     return "; ".join(marks)

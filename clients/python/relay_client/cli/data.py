@@ -18,6 +18,7 @@ from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.plugins import entry_points_of
 from relay.tables.port import StoredSeries, holes_of
+from relay_client.cli.data_assets import command as assets
 from relay_client.cli.data_fetch import command as fetch
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.cli.output import ranges_json
@@ -55,6 +56,7 @@ def command() -> None:
 
 
 command.add_command(fetch)
+command.add_command(assets)
 
 
 @command.command("list")

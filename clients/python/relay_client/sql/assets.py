@@ -12,16 +12,15 @@ from relay.errors import SettingsError
 from relay.model.assets import checked_asset
 from relay.model.books.samples import grid_of
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, intersect
+from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.codes import ErrorCode
 from relay.tables.assets.frames import SAMPLE_COLUMNS, market_rows
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.notices import grid_notices
-from relay.tables.assets.overview import plan_all_assets
-from relay.tables.assets.plan import AssetReads, plan_asset
+from relay.tables.assets.plan import AssetReads, plan_all_assets, plan_asset, with_checked_units
 from relay.tables.assets.query import AssetQuery
-from relay.tables.assets.sampling import ROWS_MAX, sample_asset
+from relay.tables.assets.sampling import rows_in_memory_max, sample_asset
 from relay.tables.assets.totals import TOTAL_COLUMNS, all_total_rows
 from relay_client.assets.results import AssetWarning
 from relay_client.common.caller_warnings import warn_caller
@@ -57,15 +56,17 @@ def _read(name: str, scope: QueryScope, bounds: Sequence[RowFilter], tables: Tab
 
 def _grids(reads: AssetReads, scope: QueryScope, bounds: Sequence[RowFilter], span: Range) -> Iterator[AssetGrid]:
     if any(need.assets is None for need in bounds):
-        assets = {plan.query.asset for plan in plan_all_assets(reads, AssetQuery("", allowed=scope.patterns), span)}
+        found = plan_all_assets(reads, AssetQuery("", allowed=scope.patterns), span)
+        plans = [with_checked_units(reads, plan, span) for plan in found if plan.stored_parts(span)]
     else:
-        assets = {checked_asset(asset) for need in bounds for asset in need.assets or ()}
-    plans = [plan_asset(reads.tables, AssetQuery(asset, allowed=scope.patterns), span) for asset in sorted(assets)]
-    work = [(plan, grid_of(part, MINUTE_NS)) for plan in plans for part in intersect(span, [plan.stored])]
-    if (count := sum(len(plan.markets) * len(times) for plan, times in work)) > ROWS_MAX:
+        assets = sorted({checked_asset(asset) for need in bounds for asset in need.assets or ()})
+        plans = [plan_asset(reads.tables, AssetQuery(asset, allowed=scope.patterns), span) for asset in assets]
+    work = [(plan, grid_of(part, MINUTE_NS)) for plan in plans for part in plan.stored_parts(span)]
+    rows_max = rows_in_memory_max()
+    if (count := sum(len(plan.markets) * len(times) for plan, times in work)) > rows_max:
         raise SettingsError(
-            f"expected at most {ROWS_MAX:,} samples of markets, got {count:,}; select from the table alone with "
-            "WHERE asset = 'BTC' AND time >= …, or run `relay job across`",
+            f"expected at most {rows_max:,} samples of markets, which fit into the free memory, got {count:,}; "
+            "select from the table alone with WHERE asset = 'BTC' AND time >= …, or run `relay job across`",
             code=ErrorCode.TOO_MANY_ROWS,
         )
     for plan, times in work:

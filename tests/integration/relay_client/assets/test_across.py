@@ -48,10 +48,11 @@ def test_multipliers_contracts_and_funding_intervals_become_common_units(pepe, v
             assert row["funding_rate"] == near(venue.rate / 10_000)
 
 
-def test_a_namesake_a_wrong_multiplier_an_alias_and_an_unconverted_market_are_left_out_and_named(pepe):
-    assert pepe.multipliers == {venue.ticker: venue.multiplier for venue in a.MEMBERS}
-    reasons = {a.NAMESAKE.ticker: "36.96 times", a.MISNAMED.ticker: "999 times"}
-    reasons |= {a.EURO.ticker: "not be compared", a.ALIAS.ticker: "another name"}
+def test_a_namesake_a_wrong_multiplier_an_alias_and_a_similar_name_are_left_out_and_named(pepe):
+    assert pepe.multipliers == {venue.ticker: venue.multiplier for venue in (*a.MEMBERS, a.EURO)}
+    assert f"count by name: {a.EURO.ticker}" in pepe.warning
+    reasons = {a.NAMESAKE.ticker: "another coin", a.MISNAMED.ticker: "another multiplier"}
+    reasons |= {a.ALIAS.ticker: "another name"} | dict.fromkeys(("PEPE2/USDT.GATE", "KPEPE/USDT.GATE"), "name differs")
     assert {ticker: reasons[ticker] in text for ticker, text in pepe.left_out.items()} == dict.fromkeys(reasons, True)
 
 
@@ -123,10 +124,10 @@ def test_liquidations_are_marked_where_an_exchange_sends_a_sample(client, pepe):
 
 
 def test_currencies_stay_apart_unless_a_stored_market_converts_them(client, pepe):
-    assert set(pepe.totals("quote_volume").to_df()["unit"]) == {"KRW", "USD", "USDC", "USDT"}
+    assert set(pepe.totals("quote_volume").to_df()["unit"]) == {"EUR", "KRW", "USD", "USDC", "USDT"}
     converted = client.across("PEPE", **HOUR, quote="usdt")
     assert by_minute(converted, ticker=a.WON.ticker, quote="USDT")[5]["mid"] == near(true_price(30))
-    assert set(converted.totals("quote_volume").to_df()["unit"]) == {"USD", "USDC", "USDT"}
+    assert set(converted.totals("quote_volume").to_df()["unit"]) == {"EUR", "USD", "USDC", "USDT"}
     assert "prices in USDC are not converted" in converted.warning
 
 
@@ -215,7 +216,7 @@ def test_a_range_without_a_time_of_the_grid_has_no_rows(client):
         ({"include": ["WIF/USDT.OKX"]}, SettingsError, "the coins"),
         ({"depth_bps": 0.5}, SettingsError, "whole basis points"),
         ({"funding_period": "year"}, SettingsError, "funding_period"),
-        ({"every": "1ms"}, SettingsError, "relay job across"),
+        ({"every": "1ms", "end": "2024-04-01"}, SettingsError, "relay job across"),
     ],
 )
 def test_wrong_arguments_say_what_to_do(client, arguments, error, text):

@@ -148,10 +148,10 @@ def test_a_jump_before_the_range_is_named_while_the_market_list_may_be_old(clien
     assert client.across("SPLIT", start=at(10), end=at(20), unit="ns").notices == ()
 
 
-def test_a_market_that_counts_late_is_named_while_the_totals_lack_it(client: Client) -> None:
-    [notice] = client.across("OFF", **HOUR).notices
-    assert "OFF/USDT:USDT.BINANCE is left out before 2024-03-01T23:46" in notice
-    assert client.across("OFF", start=at(20), end=at(30), unit="ns").notices == ()
+def test_a_market_that_opens_far_off_counts_from_its_first_row_and_is_marked(client: Client) -> None:
+    found = client.across("OFF", **HOUR)
+    [notice] = (one for one in found.notices if one.startswith("OFF/USDT:USDT.BINANCE"))
+    assert ("has diverged" in notice, by_minute(found.totals())[6]["markets"]) == (True, 2)
 
 
 def test_an_unstated_interval_is_known_from_a_settlement_until_the_next_is_moved(client: Client) -> None:

@@ -89,7 +89,7 @@ def asset_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIR
     async def funding_spreads(query: Annotated[SpreadsQuery, Query()]) -> Response:
         """All stored assets, ranked by the difference between the funding rates of two exchanges."""
         found = await run_async(read_funding_spreads(client._context, *query.checked(), timeout_s=None))
-        return _response(found, query.format, "funding spreads", {})
+        return _response(found, query.format, "funding spreads", {"warning": found.warning})
 
     @router.get("/across-code")
     async def across_code(query: Annotated[AcrossQuery, Query()]) -> Snippets:

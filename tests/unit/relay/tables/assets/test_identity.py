@@ -1,13 +1,15 @@
-"""Which markets are one asset, by their names and their first common prices."""
+"""Which markets are one asset, by their names and their prices."""
 
 import gzip
 import json
 from random import Random
 
+import numpy as np
 import pytest
 
 from relay.model.assets import asset_of, asset_of_market
-from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
+from relay.model.exchanges import EXCHANGES
+from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.tables.assets.identity import match_markets
 from relay.tables.assets.markets import AssetMarket
@@ -18,21 +20,21 @@ def days(first, end):
     return Range(first * DAY_NS, end * DAY_NS)
 
 
-def matched(prices, span=None, **covered):
-    """Return since when each exchange counts. A price is a number, or a function of the time."""
+def market(ticker, ranges):
+    series = StoredSeries("", "quote", 0, Range(ranges[0].start_ns, ranges[-1].end_ns), 1, 1, ranges)
+    return AssetMarket(ticker, {"quote": series})
 
-    def price(market, time_ns):
+
+def matched(prices, known=None, **covered):
+    """Return the evidence of the exchanges that count. A price is a number, or a function of the time."""
+
+    def price(market, times):
         own = prices[market.name.exchange]
-        return own(time_ns) if callable(own) else own
+        return np.array([own(time_ns) if callable(own) else own for time_ns in times], float)
 
-    markets = []
-    for name in prices:
-        ranges = covered.get(name, [days(1, 99)])
-        series = StoredSeries("", "quote", 0, Range(ranges[0].start_ns, ranges[-1].end_ns), 1, 1, ranges)
-        markets.append(AssetMarket(f"X/USD.{name}", {"quote": series}))
-    members, left_out = match_markets(markets, lambda a, b, at: price(a, at) / price(b, at), span or days(50, 60))
-    assert len(members) + len(left_out) == len(markets)
-    return {market.name.exchange: market.since_ns for market in members}
+    markets = [market(f"X/USD.{name}", covered.get(name, [days(1, 99)])) for name in prices]
+    found = match_markets(markets, lambda a, b, times: price(a, times) / price(b, times), **(known or {}))
+    return {name: evidence for name, (evidence, _) in zip(prices, found, strict=True) if evidence != "other coin"}
 
 
 @pytest.mark.parametrize(
@@ -69,51 +71,41 @@ def test_the_coin_on_most_exchanges_is_the_asset_whichever_was_recorded_first(se
     assert matched(prices, **{name: [days(chance.randrange(1, 40), 99)] for name in prices}).keys() == set("BDF")
 
 
-def test_a_namesake_stays_out_when_its_price_crosses_later():
-    assert matched({"A": 1, "B": 1, "N": lambda at: 3 if at < 5 * DAY_NS else 1}, B=[days(9, 99)]).keys() == set("AB")
+def test_a_namesake_stays_out_when_its_price_crosses_that_of_the_asset():
+    assert matched({"A": 1, "B": 1, "N": lambda at: 3 - at / (40 * DAY_NS)}).keys() == set("AB")
+
+
+def test_a_market_that_has_opened_far_off_counts_once_it_agrees_for_a_third_of_its_time():
+    prices = {"A": 1, "B": 1, "C": lambda at: 1.19 if at < 60 * DAY_NS else 1}
+    assert matched(prices, C=[days(1, 70)]).keys() == set("AB")
+    assert matched(prices) == dict.fromkeys("ABC", "prices")
 
 
 def test_a_future_whose_price_is_near_two_coins_does_not_join_them() -> None:
     prices = {"X/USD.A": 1, "X/USD.B": 1, "X/USD.N": 1.2, "X/USD:USD-300628.A": 1.03}
-    series = {"quote": StoredSeries("", "quote", 0, days(1, 99), 1, 1, [days(1, 99)])}
-    markets = [AssetMarket(ticker, series) for ticker in prices]
-    _, left_out = match_markets(markets, lambda a, b, _: prices[a.ticker] / prices[b.ticker], days(50, 60))
-    assert left_out.keys() == {"X/USD.N"}
-
-
-def test_a_new_market_counts_from_when_its_price_has_agreed():
-    since_ns = matched({"A": 1, "B": lambda at: 2 if at < DAY_NS + 100 * SECOND_NS else 1})["B"]
-    assert 100 * SECOND_NS < since_ns - DAY_NS < HOUR_NS
+    markets = [market(ticker, [days(1, 99)]) for ticker in prices]
+    found = match_markets(markets, lambda a, b, times: np.full(len(times), prices[a.ticker] / prices[b.ticker]))
+    assert [evidence for evidence, _ in found] == ["prices", "prices", "other coin", "prices"]
 
 
 def test_an_outage_of_the_assets_markets_does_not_make_a_namesake_the_asset():
     assert matched({"A": 1, "B": 1, "N": 5}, A=[days(1, 9)], B=[days(1, 9)]).keys() == set("AB")
 
 
-def test_old_imports_that_share_no_time_with_a_recording_do_not_displace_it():
-    assert matched(dict.fromkeys("ABC", 1), A=[days(1, 9)], B=[days(1, 9)], C=[days(40, 99)]).keys() == {"C"}
+def test_a_market_that_shares_no_time_with_the_others_counts_by_its_name():
+    found = matched(dict.fromkeys("ABC", 1), A=[days(1, 9)], B=[days(1, 9)], C=[days(40, 99)])
+    assert found == {"A": "prices", "B": "prices", "C": "name"}
 
 
-def test_prices_after_the_range_decide_nothing():
-    covered = {"A": [days(1, 55), days(70, 99)], "B": [days(56, 99)]}
-    assert matched({"A": 1, "B": 1}, **covered) == {"A": 0}
-    assert matched({"A": 1, "B": 1}, days(50, 80), **covered) == {"A": 0, "B": 70 * DAY_NS}
+def test_a_market_that_agrees_only_with_a_namesake_stays_out():
+    early = dict.fromkeys("ABC", (days(1, 9),))
+    assert matched({"A": 1, "B": 1, "C": 1, "N": 5, "O": 5}, **early, O=[days(40, 99)]).keys() == set("ABC")
 
 
-def test_markets_that_begin_during_the_outage_of_an_older_one_do_not_erase_its_past():
-    covered = {"A": [days(1, 55), days(57, 99)], "B": [days(56, 99)], "C": [days(56, 99)]}
-    assert matched(dict.fromkeys("ABC", 1), **covered) == {"A": 0, "B": 0, "C": 56 * DAY_NS}
-
-
-def test_markets_that_open_far_off_together_do_not_erase_the_past_of_an_older_one():
-    def opening(at):
-        return 2 if at < 55 * DAY_NS + 100 * SECOND_NS else 1
-
-    assert matched({"A": 1, "B": opening, "C": opening}, B=[days(55, 99)], C=[days(55, 99)])["A"] == 0
-
-
-def test_the_first_market_of_a_new_coin_counts_late_if_it_has_opened_far_off():
-    assert matched({"A": lambda at: 2 if at < DAY_NS + 100 * SECOND_NS else 1, "B": 1, "C": 1})["A"] > DAY_NS
+def test_stored_evidence_holds_without_prices_until_a_namesake_is_on_more_exchanges():
+    known = {"agreed": {0, 1}, "differed": {2: "another coin"}}
+    assert matched(dict.fromkeys("ABN", np.nan), known) == dict.fromkeys("AB", "prices")
+    assert matched({"A": 1, "B": 1, "N": 5, "O": 5, "P": 5}, known).keys() == set("NOP")
 
 
 @pytest.mark.parametrize(
@@ -128,3 +120,13 @@ def test_the_first_market_of_a_new_coin_counts_late_if_it_has_opened_far_off():
 )
 def test_a_contract_counts_for_its_coin_under_the_exchanges_own_name(ticker, asset):
     assert asset_of_market(ticker).asset == asset
+
+
+def test_an_exchanges_own_name_keeps_its_multiplier():
+    assert asset_of_market("MBABYDOGE/USDT:USDT.GATE") == ("BABYDOGE", 10**6)
+    assert asset_of_market("1000NEIROCTO/USDT:USDT.BYBIT") == ("NEIRO", 1_000)
+
+
+def test_each_own_name_contains_its_assets_because_markets_are_searched_by_it():
+    for facts in EXCHANGES.values():
+        assert all(asset_of(usual).asset in own for own, usual in {**facts.assets, **facts.contract_assets}.items())
