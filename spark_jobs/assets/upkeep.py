@@ -122,7 +122,8 @@ class AssetUpkeep:
             if (states := fetch_recording_states(self._settings)) is None:
                 return
             log = self._log or RecordingLog(tables.read_recording_changes(), started_ns=self._started_ns)
-        if len(rows := log.changes(states, stored)):
+        rows = log.changes(states, stored)
+        if len(rows):
             self._open_writer().add_recording_changes(rows)
             self._mapping_wait_ns = _MAPPING_WAIT_NS.start_ns
             self._due_ns["assets"] = min(self._due_ns["assets"], now_ns + self._mapping_wait_ns)

@@ -61,7 +61,8 @@ def extent_of(series: StoredSeries) -> Range:
 
 def bridged(ranges: RangeArray, gap_ns: int = _BRIDGED_NS) -> RangeArray:
     """Return the union of some ranges and of the short gaps between them."""
-    if len(ranges := ranges.united()) < 2:
+    ranges = ranges.united()
+    if len(ranges) < 2:
         return ranges
     is_apart = ranges.starts[1:] - ranges.ends[:-1] >= gap_ns
     return RangeArray(ranges.starts[np.append(True, is_apart)], ranges.ends[np.append(is_apart, True)])

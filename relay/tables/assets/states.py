@@ -104,7 +104,8 @@ class StateSampler:
     def books(self, times: Times, depth_bps: Sequence[int]) -> Floats:
         """Return a row for each number of a quote, and then for the depth of bids and asks within each distance."""
         found = np.full((len(times), len(QUOTE_NUMBERS) + 2 * len(depth_bps)), np.nan)
-        if not len(places := np.flatnonzero(times >= self._market.first_ns(BOOK))):
+        places = np.flatnonzero(times >= self._market.first_ns(BOOK))
+        if not len(places):
             return found.T
         quotes = StoredQuotes(self._reads.reader(QUOTE))
         by_receipt = self._clock == "receipt"
@@ -177,7 +178,8 @@ class StateSampler:
         """Return the mid price; else the mark price; else that of the last trade or bar."""
         prices = unknown_values(len(times))
         for source in (self._mids, self._marks, self._fetched_marks, self.last_trades, self.bar_closes):
-            if len(places := np.flatnonzero(np.isnan(prices))):
+            places = np.flatnonzero(np.isnan(prices))
+            if len(places):
                 prices[places] = source(times[places])
         return np.where(prices > 0, prices, np.nan)
 

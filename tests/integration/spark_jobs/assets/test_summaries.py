@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from relay.model.evidence import LOCAL_NUMBERS
+from relay.model.evidence import COUNTED_NUMBERS
 from relay.model.periods import DAY_NS as D
 from relay.model.periods import HOUR_NS as H
 from relay.model.periods import MINUTE_NS as M
@@ -51,7 +51,7 @@ class Folder(AssetTables):
         kept = np.delete(self.numbers - 1, HOLE)
         self.store(
             *(tickers(one, self.times, self.prices, self.numbers) for one in (FED, IMPORTED)),
-            quotes(FED, self.times, self.prices, LOCAL_NUMBERS.start + self.numbers),
+            quotes(FED, self.times, self.prices, COUNTED_NUMBERS.stop + self.numbers),
             quotes(UNDATED, self.times + 13 * 10**6, self.prices, delay_ns=0),
             trades(UNDATED, self.times - 20 * 10**6, self.prices),
             trades(FED, self.times[kept], self.prices[kept], numbers=self.numbers[kept]),
