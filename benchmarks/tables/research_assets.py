@@ -118,6 +118,12 @@ def invented_rows(kind: Kind, count: int, span: Range, earlier: int = 0) -> pa.T
     columns |= {kind.storage.number: np.arange(count) + 1 + earlier, "taker_buy": amounts % 2 == 0}
     columns |= {"time": pa.array(times // 1_000, STORED_TIME), "time_ns": times, "received_ns": times + 3 * 10**6}
     constants = {"ticker": "", "log_partition": 0, "log_offset": 0, "funding_interval_seconds": 28_800}
-    constants |= {"position_side": "long", "is_sample": False, "backfill": False, "interval_seconds": 28_800}
+    constants |= {
+        "position_side": "long",
+        "is_sample": False,
+        "backfill": False,
+        "interval_seconds": 28_800,
+        "rate_text": "0.0001",
+    }
     columns |= {name: pa.repeat(value, count) for name, value in constants.items()}
     return conform_to_schema(pa.table(columns), kind.storage.columns)
