@@ -14,7 +14,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.tables.port import LAST_ROWS_NS_MAX, SETTLEMENTS_NS_MAX, SUMMARIZED_TICKERS_A_READ, TICKERS_A_READ
-from relay.tables.read.minutes import WEEK_NS
+from relay.tables.rows.minute_versions import WEEK_NS
 from relay.tables.schema import VERDICTS_COLUMNS
 from relay.tables.wire.arguments import kind_of
 from relay.tables.wire.declaration import PageBy, TickerScope, reads_for
@@ -26,7 +26,7 @@ SILENCE_NS = 15_000_000_000
 _STALL_NS = 120_000_000_000
 _FILES_TICKERS_MAX = 1_000
 _FILES_NS_MAX = DAY_NS
-_BARS_OF_EACH_MAX = 500
+_BARS_OF_EACH_MAX = 100
 _READS_MAX = 1024
 _USER_READS_MAX = 64
 

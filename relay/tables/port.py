@@ -55,10 +55,10 @@ __all__ = [
     "holes_of",
 ]
 
-TICKERS_A_READ = 250
+TICKERS_A_READ = 1_000
 SUMMARIZED_TICKERS_A_READ = 20
 LAST_ROWS_NS_MAX = 2 * MINUTE_NS
-SETTLEMENTS_NS_MAX = 35 * DAY_NS
+SETTLEMENTS_NS_MAX = 8 * DAY_NS
 """The limits of the reads of several tickers, whose results have no pages."""
 
 _LIMIT_OR_ZERO = ArgumentCodec(lambda limit: {"limit": limit}, lambda request: request.limit)

@@ -56,6 +56,7 @@ class AssetUpkeep:
         self._settings = settings
         self._counters = counters
         self._started_ns = self._now_ns = now_ns
+        self._stopping = threading.Event()
         self._writer: AssetWriter | None = None
         self._log: RecordingLog | None = None
         self._mapping_wait_ns = _MAPPING_WAIT_NS.start_ns
@@ -85,12 +86,17 @@ class AssetUpkeep:
     def poll(self, now_ns: int, *, stopping: threading.Event) -> None:
         """Begin the passes that are due, and go on with each for a while."""
         self._now_ns = now_ns
+        self._stopping = stopping
         for name, begin in self._passes.items():
             # A time far ahead means that the clock has been set back.
             if name not in self._running and not now_ns < self._due_ns[name] <= now_ns + 2 * DAY_NS:
                 self._running[name] = begin()
-            if name in self._running and has_room(data_root_of(self._settings), SpaceNeed.SPILL):
-                self._go_on(name, stopping)
+            if (
+                name in self._running
+                and not stopping.is_set()
+                and has_room(data_root_of(self._settings), SpaceNeed.SPILL)
+            ):
+                self._go_on(name)
 
     def close(self) -> None:
         """Close the catalog's connections. The next pass repeats what was not committed."""
@@ -98,11 +104,11 @@ class AssetUpkeep:
         if self._writer is not None:
             self._writer.close()
 
-    def _go_on(self, name: str, stopping: threading.Event) -> None:
+    def _go_on(self, name: str) -> None:
         deadline_s = time.monotonic() + _TURN_S
         try:
             for _ in self._running[name]:
-                if stopping.is_set() or time.monotonic() > deadline_s:
+                if self._stopping.is_set() or time.monotonic() > deadline_s:
                     return
         except Exception as error:  # noqa: BLE001 - a damaged file must not end the thread
             self._failures[name] = f"{type(error).__name__}: {error}"[:500]
@@ -119,7 +125,7 @@ class AssetUpkeep:
         with closing(open_tables(self._settings.tables())) as tables:
             # The series are read first, so that the recording of each new one is in the list.
             stored = list(_fed_series(tables, 0 if self._log is None else now_ns // DAY_NS * DAY_NS))
-            if (states := fetch_recording_states(self._settings)) is None:
+            if (states := fetch_recording_states(self._settings, self._stopping)) is None:
                 return
             log = self._log or RecordingLog(tables.read_recording_changes(), started_ns=self._started_ns)
         rows = log.changes(states, stored)

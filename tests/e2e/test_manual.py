@@ -50,7 +50,11 @@ def test_the_guide_to_comparisons_ends_with_a_table_and_a_chart(platform, tmp_pa
         rows = [] if done.returncode else json.loads(done.stdout)
         return {"BTC", "ETH"} <= {row["asset"] for row in rows if row["highest_rate"] is not None}
 
-    _, commands, program = (code for _, code in blocks_of("docs/across.md"))
+    def has_ranking_of_the_past():
+        done = platform.command("across", "--last=30d", "--json")
+        return not done.returncode and all(row["highest_rate"] is not None for row in json.loads(done.stdout))
+
+    _, commands, program, past = (code for kind, code in blocks_of("docs/across.md") if kind != "text")
     for line in commands.splitlines():
         done = platform.command(*line.split()[1:])
         assert done.returncode == 0, done.stderr
@@ -60,3 +64,7 @@ def test_the_guide_to_comparisons_ends_with_a_table_and_a_chart(platform, tmp_pa
     exec(program, {})
     assert "ETH/USDT:USDT.BINANCE" in capsys.readouterr().out
     assert (tmp_path / "funding.png").stat().st_size
+    wait_until(has_ranking_of_the_past, what="fetched funding", deadline_s=400, every_s=20)
+    names = {}
+    exec(past, names)
+    assert names["btc"].funding_paid().to_df()["paid"].notna().all()

@@ -10,6 +10,7 @@ import pyarrow as pa
 from relay.model.kinds.storage import STORED_TIME
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import Flags, Floats
+from relay.tables.assets.units import SETTLED_VALUES
 from relay.tables.read.rows_before import Times
 
 __all__ = ["NAMES", "SAMPLE_COLUMNS", "listed_names", "market_rows", "nullable", "time_columns"]
@@ -58,7 +59,12 @@ def market_rows(grid: AssetGrid) -> pa.Table:
     columns["basis_against"] = pa.array([*grid.tickers, "index"]).take(against)
     columns["is_diverged"] = pa.array(grid.is_diverged.take(cells))
     columns["is_sample"] = pa.array(grid.values["is_sample"].take(cells) == 1)
-    is_absent = np.stack([grid.is_absent(name).take(cells) for name in grid.combined_values])
+    # A recording fetches the settlements up to an hour late, and has the announced rate meanwhile.
+    is_fetched_only = ~grid.is_expected("funding_rate")
+    absent = (
+        grid.is_absent(name) & (is_fetched_only if name in SETTLED_VALUES else True) for name in grid.combined_values
+    )
+    is_absent = np.stack([flags.take(cells) for flags in absent])
     columns["missing"] = listed_names(grid.combined_values, is_absent)
     return pa.table(columns).select([*SAMPLE_COLUMNS.names, *plan.query.depth_columns])
 

@@ -53,6 +53,8 @@ class AssetGrid:
         with np.errstate(divide="ignore", invalid="ignore"):
             for index, (market, own) in enumerate(zip(plan.markets, readings, strict=True)):
                 self._put(index, in_common_units(market, plan.query, times, own))
+            for values in self.values.values():
+                values[~(self.counts & np.isfinite(values))] = np.nan
             self.is_diverged = self._divergences(converter_prices)
             self._convert(converter_prices)
             self.basis_against = np.full(self.counts.shape, len(plan.markets), np.int32)
@@ -67,8 +69,11 @@ class AssetGrid:
         """Return where a market offers a value, and is recorded, fetched or imported with it."""
         kinds = tuple(own[name] for own in self._kinds)
         if kinds not in self._expected:
-            pairs = zip(self.plan.markets, kinds, strict=True)
-            self._expected[kinds] = self.counts & np.stack([market.expects(self.times, *own) for market, own in pairs])
+            flags = np.zeros_like(self.counts)
+            for index, (market, own) in enumerate(zip(self.plan.markets, kinds, strict=True)):
+                if any(market.is_ever_expected(kind.name) for kind in own):
+                    flags[index] = self.counts[index] & market.expects(self.times, *own)
+            self._expected[kinds] = flags
         return self._expected[kinds]
 
     def is_absent(self, name: str) -> Flags:
@@ -78,8 +83,8 @@ class AssetGrid:
     def _put(self, index: int, values: Readings) -> None:
         for name, own in values.items():
             if name not in self.values:
-                self.values[name] = np.full(self.counts.shape, np.nan)
-            np.copyto(self.values[name][index], own, where=self.counts[index] & np.isfinite(own))
+                self.values[name] = np.empty(self.counts.shape)
+            self.values[name][index] = own
 
     def _divergences(self, converter_prices: Mapping[str, Floats]) -> Flags:
         prices = self.values["price"].copy()

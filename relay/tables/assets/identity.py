@@ -124,7 +124,9 @@ class _Groups:
             self._note(one, other, _compare(markets[one], markets[other], commons[one, other], ratios, tolerance))
 
     def conclude(self) -> list[tuple[Evidence, str]]:
-        ranked = sorted(set(self._groups), key=self._rank, reverse=True)
+        ranked = list(set(self._groups))
+        if len(ranked) > 1:
+            ranked.sort(key=self._rank, reverse=True)
         members = frozenset[int]()
         for group in ranked:
             if not self._have_differed(group, members):

@@ -138,6 +138,9 @@ class AssetMarket:
 
     def counts_at(self, times: Times) -> Flags:
         """Return when it is a listed market of the asset."""
+        # Mostly a recording covers all the times, and uniting the ranges of all kinds can be spared.
+        if not self.unlisted and any(is_inside(ranges, times).all() for ranges in self._expected.values()):
+            return np.ones(len(times), np.bool_)
         return is_inside(self.present, times)
 
     def expects(self, times: Times, *kinds: Kind) -> Flags:

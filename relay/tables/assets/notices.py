@@ -141,6 +141,8 @@ def _interest_outlier(grid: AssetGrid, index: int) -> str:
 
 
 def _changed_interval(grid: AssetGrid, index: int) -> str:
+    if grid.times[-1] == grid.times[0]:
+        return ""
     intervals = grid.values["funding_interval_seconds"][index]
     known = np.flatnonzero(~np.isnan(intervals))
     changes = known[1:][np.diff(intervals[known]) != 0]
@@ -170,6 +172,8 @@ def _stale_derivative(grid: AssetGrid, index: int) -> str:
 
 def _frozen_derivative(grid: AssetGrid, index: int) -> str:
     """A feed that merges several channels still has rows when that of the prices and the open interest is mute."""
+    if grid.times[-1] - grid.times[0] < MINUTE_NS:
+        return ""
     marks = grid.values["mark_price"]
     is_repeated = (np.diff(marks[index]) == 0) & (np.diff(grid.values["open_interest"][index]) == 0)
     if not is_repeated.any() or _stale_derivative(grid, index):

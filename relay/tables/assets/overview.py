@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import compress
 
 import numpy as np
 import pyarrow as pa
@@ -17,7 +19,7 @@ from relay.model.venues import is_inverse_future
 from relay.protocol.codes import ErrorCode
 from relay.tables.assets.bulk_reads import PreparedSampler, read_bars_by_ticker, read_last_tickers, read_settlements
 from relay.tables.assets.feed_readings import without_price
-from relay.tables.assets.frames import market_rows, nullable
+from relay.tables.assets.frames import SAMPLE_COLUMNS
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import AssetMarket, unknown_values
 from relay.tables.assets.notices import value_notices
@@ -32,9 +34,15 @@ from relay.tables.port import TableReader
 __all__ = ["market_overview", "rank_by_funding_spread"]
 
 _PAID_DAYS = (7, 30)
-_OVERVIEW_COLUMNS = (
-    *("time", "asset", "ticker", "exchange", "market_type", "quote", "price", "basis_bps", "basis_against"),
-    *("funding_rate", "open_interest", "open_interest_value", "is_diverged", "missing", "evidence", "time_ns"),
+_VALUES = ("price", "basis_bps", "funding_rate", "open_interest", "open_interest_value")
+_EXPECTED_VALUES = ("funding_rate", "open_interest", "open_interest_value")
+_OVERVIEW_COLUMNS = pa.schema(
+    [
+        *map(SAMPLE_COLUMNS.field, ("time", "asset", "ticker", "exchange", "market_type", "quote", *_VALUES)),
+        *map(SAMPLE_COLUMNS.field, ("basis_against", "is_diverged", "missing", "evidence", "time_ns")),
+        *((name, pa.float64()) for name in ("price_change_24h", "quote_volume_24h")),
+        *((f"funding_paid_{days}d", pa.float64()) for days in _PAID_DAYS),
+    ]
 )
 
 
@@ -67,16 +75,38 @@ def market_overview(tables: TableReader, template: AssetQuery, at_ns: int) -> tu
     bars = read_bars_by_ticker(reads, with_bars, HOUR_SECONDS, Range(max(0, hour_ns - DAY_NS - 2 * HOUR_NS), hour_ns))
     plans = [replace(plan, markets=[_with_checked_size(one, bars) for one in plan.markets]) for plan in plans]
     settlements = read_settlements(reads, markets, Range(at_ns - (_PAID_DAYS[-1] + 1) * DAY_NS, at_ns + 1))
-    parts = []
+    columns = defaultdict[str, list[object]](list)
     notices = []
     for grid in _grids(reads, plans, at_ns, settlements):
-        rows = market_rows(grid).select(_OVERVIEW_COLUMNS)
-        for name, values in (_day_values(grid, bars, hour_ns) | _paid_values(grid, settlements, at_ns)).items():
-            rows = rows.append_column(name, nullable(values[grid.counts[:, -1]]))
-        parts.append(rows)
+        more = _day_values(grid, bars, hour_ns) | _paid_values(grid, settlements, at_ns)
+        for name, values in _market_columns(grid, more).items():
+            columns[name] += compress(values, grid.counts[:, -1])
         notices += [f"{ticker} is left out: {why}" for ticker, why in grid.plan.left_out.items()]
         notices += value_notices(grid).values()
-    return pa.concat_tables(parts).combine_chunks(), notices
+    arrays = [pa.array(columns[field.name], field.type, from_pandas=True) for field in _OVERVIEW_COLUMNS]
+    return pa.table(arrays, _OVERVIEW_COLUMNS), notices
+
+
+def _market_columns(grid: AssetGrid, more: Readings) -> dict[str, Sequence[object]]:
+    """Return the values of a grid's last time as lists. A table for each asset would take several times as long."""
+    markets = grid.plan.markets
+    time_ns = int(grid.times[-1])
+    shared = {"time": time_ns // 1_000, "time_ns": time_ns, "asset": grid.plan.query.asset}
+    is_absent = np.stack([grid.is_absent(name)[:, -1] for name in _EXPECTED_VALUES], axis=1).tolist()
+    against = map([*grid.tickers, "index"].__getitem__, grid.basis_against[:, -1])
+    return {
+        **{name: [value] * len(markets) for name, value in shared.items()},
+        **{name: grid.values[name][:, -1].tolist() for name in _VALUES},
+        **{name: values.tolist() for name, values in more.items()},
+        "ticker": grid.tickers,
+        "exchange": [market.name.exchange for market in markets],
+        "market_type": grid.types.tolist(),
+        "quote": grid.currencies.tolist(),
+        "basis_against": [None if kind == "spot" else one for kind, one in zip(grid.types, against, strict=True)],
+        "is_diverged": grid.is_diverged[:, -1].tolist(),
+        "missing": [list(compress(_EXPECTED_VALUES, flags)) for flags in is_absent],
+        "evidence": [str(market.evidence) for market in markets],
+    }
 
 
 def _plans_with_funding(reads: AssetReads, template: AssetQuery, at_ns: int) -> list[AssetPlan]:

@@ -10,7 +10,7 @@ import numpy as np
 from relay.errors import PeerError
 from relay.model.assets import asset_of
 from relay.model.exchanges import EXCHANGES
-from relay.model.kinds.registry import DERIVATIVE
+from relay.model.kinds.registry import DERIVATIVE, FUNDING, MARK
 from relay.model.periods import DAY_NS, MINUTE_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, intersect, subtract_all
@@ -38,6 +38,8 @@ __all__ = [
     "with_checked_units",
     "without_deleted_time",
 ]
+
+_UNFOLLOWED_KINDS = (FUNDING.name, MARK.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,10 +149,16 @@ def plan_live_asset(tables: TableReader, query: AssetQuery, now_ns: int) -> Asse
     reads = AssetReads(tables)
     markets = [with_earlier_jump(reads.sampler(market, "stored"), market, now_ns) for market in plan.markets]
     markets = [_with_last_funding(reads, market) for market in markets]
-    kinds = [list(filter(market.is_ever_expected, market.series)) for market in markets]
-    if not any(kinds):
-        kinds = [list(market.series) for market in markets]
-    return replace(plan, markets=[_followed(*pair) for pair in zip(markets, kinds, strict=True)])
+    kinds = [[kind for kind in market.series if kind not in _UNFOLLOWED_KINDS] for market in markets]
+    recorded = [list(filter(market.is_ever_expected, own)) for market, own in zip(markets, kinds, strict=True)]
+    pairs = zip(markets, recorded if any(recorded) else kinds, strict=True)
+    if not (followed := [_followed(market, own) for market, own in pairs if own]):
+        raise PeerError(
+            f"expected a market of {query.asset} with a stored feed, found only fetched ones; "
+            f"run `relay record add {query.asset}`, and wait two minutes",
+            code=ErrorCode.UNKNOWN_SYMBOL,
+        )
+    return replace(plan, markets=followed)
 
 
 def without_deleted_time(reads: AssetReads, plan: AssetPlan, span: Range) -> AssetPlan:

@@ -11,7 +11,7 @@ import numpy.typing as npt
 
 from relay.model.periods import DAY_NS
 from relay.model.range_array import RangeArray
-from relay.model.ranges import Range
+from relay.model.ranges import Range, union
 from relay.model.sources import FEED, UNKNOWN, file_of
 from relay.model.times import TIME_NS_MAX
 from relay.tables.values import StoredSeries
@@ -41,6 +41,7 @@ def expected_time(series: StoredSeries, changes: Sequence[RecordingChange]) -> R
 
     A feed's rows from before the first change may have been recorded, so all time from them to that change counts.
     """
+    recorded = recorded_time(changes)
     fed = [one.ranges for one in series.sources if one.name in (FEED, UNKNOWN)]
     loaded = [
         [_hull(one.ranges)] if file_of(one.name) else one.ranges
@@ -48,15 +49,20 @@ def expected_time(series: StoredSeries, changes: Sequence[RecordingChange]) -> R
         if one.ranges and one.name not in (FEED, UNKNOWN)
     ]
     if loaded and not fed:
-        return RangeArray.of(bridged(RangeArray.of(*loaded, series.covered)), recorded_time(changes)).united()
-    first_ns = _hull(RangeArray.of(*fed)).start_ns if loaded else extent_of(series).start_ns
-    unknown = Range(first_ns, changes[0].time_ns if changes else TIME_NS_MAX)
-    return RangeArray.of(bridged(RangeArray.of(*loaded)), [unknown], recorded_time(changes)).united()
+        return RangeArray.of(bridged(RangeArray.of(*loaded, series.covered)), recorded).united()
+    known_ns = changes[0].time_ns if changes else TIME_NS_MAX
+    if not loaded:
+        return RangeArray.of(union([Range(extent_of(series).start_ns, known_ns), *recorded]))
+    unknown = Range(_hull(RangeArray.of(*fed)).start_ns, known_ns)
+    return RangeArray.of(bridged(RangeArray.of(*loaded)), [unknown, *recorded]).united()
 
 
 def extent_of(series: StoredSeries) -> Range:
     """Return the time from a series' first row or complete range to its last."""
-    return _hull(RangeArray.of([series.span], series.covered))
+    if not series.covered:
+        return series.span
+    start_ns = min(series.span.start_ns, series.covered[0].start_ns)
+    return Range(start_ns, max(series.span.end_ns, series.covered[-1].end_ns))
 
 
 def bridged(ranges: RangeArray, gap_ns: int = _BRIDGED_NS) -> RangeArray:

@@ -14,7 +14,7 @@ from relay.tables.assets.markets import AssetMarket, unknown_values
 from relay.tables.assets.states import Readings
 from relay.tables.assets.stored_markets import batches
 from relay.tables.port import SUMMARIZED_TICKERS_A_READ, TableReader
-from relay.tables.read.minutes import WEEK_NS, evidence_version, week_of
+from relay.tables.rows.minute_versions import WEEK_NS, evidence_version, week_of
 from relay.tables.schema import MINUTE_STATES, MINUTE_SUMS
 
 __all__ = ["SummarizedReadings", "read_summaries"]

@@ -29,11 +29,10 @@ from relay.tables.read.minutes import (
     DAY_MINUTES,
     SUMMARIZED_KINDS,
     FileVersions,
-    evidence_version,
     read_minute_file,
-    week_of,
 )
 from relay.tables.read.series_index import IndexedFile
+from relay.tables.rows.minute_versions import evidence_version, week_of
 from relay.tables.schema import MINUTE_STATES, MINUTE_SUMS, MINUTES_COLUMNS, MINUTES_TABLE, STORED_TIME
 
 __all__ = ["Summarized", "SummaryJob", "SummaryShard", "plan_summaries", "store_summaries"]

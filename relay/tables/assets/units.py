@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from functools import partial
 
 import numpy as np
 
@@ -31,7 +30,8 @@ _INTEREST_TOLERANCE = 0.3
 
 def in_common_units(market: AssetMarket, query: AssetQuery, times: Times, readings: Readings) -> Readings:
     """Return a market's values. Readings that are not given count as unknown."""
-    own = defaultdict(partial(unknown_values, len(times)), readings)
+    unknown = unknown_values(len(times))
+    own = defaultdict(lambda: unknown, readings)
     _drop_stale_tickers(own, times)
     own["mid"] = (own["bid_price"] + own["ask_price"]) / 2
     own["price"] = first_known(first_known(own["mid"], own["mark_price"]), own["last_price"])
@@ -87,6 +87,8 @@ def _drop_stale_tickers(own: Readings, times: Times) -> None:
 def _confirmed_sizes(listed: Floats, own: Readings, by_interest: Floats) -> Floats:
     """Return the contract size, unless the stated value of the last trades or of the open interest contradicts it."""
     by_trades = first_known(own["stated_quote_volume"] / own["quote_volume"], own["traded_size"])
+    if np.isnan(by_trades).all():
+        return np.where(np.abs(by_interest / listed - 1) > _INTEREST_TOLERANCE, np.nan, listed)
     last = np.maximum.accumulate(np.where(by_trades > 0, np.arange(len(listed)), 0))
     # A size of 1 proves nothing, because a file may give its trades in coins while other kinds count contracts.
     inferred = np.where(np.abs(by_trades[last] - 1) > _TRADE_TOLERANCE, by_trades[last], np.nan)

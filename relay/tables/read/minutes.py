@@ -5,7 +5,6 @@ A day's rows name the data files and the complete time that they were made from,
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 
@@ -16,37 +15,25 @@ import pyarrow.parquet as pq
 from pyiceberg.table import Table
 
 from relay.model.periods import DAY_NS, MINUTE_NS
-from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.tables.errors import DamagedFileError
 from relay.tables.read.series_index import indexed_files
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.rows.minute_versions import version_of, with_adjacent_days
 from relay.tables.schema import MINUTE_STATES, MINUTE_SUMS, MINUTES_COLUMNS, MINUTES_READ_COLUMNS, conform_to_schema
-from relay.tables.values import StoredSeries
 
 __all__ = [
     "DAY_MINUTES",
     "SUMMARIZED_KINDS",
-    "WEEK_NS",
     "FileVersions",
-    "evidence_version",
     "read_minute_file",
     "read_minutes",
-    "week_of",
 ]
 
 SUMMARIZED_KINDS = ("quote", "book", "derivative", "tick", "liquidation", "mark", "openinterest", "funding")
-WEEK_NS = 7 * DAY_NS
-"""A file holds the markets of one base for such a period, counted from 1970."""
 DAY_MINUTES = DAY_NS // MINUTE_NS
 _FORMAT = b"1"
 """Change this with the way in which a reading is computed, so that all summaries are made again."""
-
-
-def week_of(time_ns: int) -> Range:
-    """Return the period of the file that holds a time."""
-    start_ns = time_ns // WEEK_NS * WEEK_NS
-    return Range(start_ns, start_ns + WEEK_NS)
 
 
 class FileVersions:
@@ -58,7 +45,7 @@ class FileVersions:
 
     def __init__(self, snapshots: Mapping[str, SeriesSnapshot | None], week: Range) -> None:
         tables = [snapshot for kind in SUMMARIZED_KINDS if (snapshot := snapshots[kind]) is not None]
-        self._week = _with_adjacent_days(week)
+        self._week = with_adjacent_days(week)
         self._files = [file for table in tables for file in table.files(self._week)]
         self._deletes = "".join(table.delete_files_version for table in tables).encode()
 
@@ -67,22 +54,10 @@ class FileVersions:
         own = [file for file in self._files if file.may_hold(ticker, self._week)]
         found = {}
         for day_ns in days_ns:
-            near = _with_adjacent_days(Range(day_ns, day_ns + DAY_NS))
+            near = with_adjacent_days(Range(day_ns, day_ns + DAY_NS))
             names = sorted(file.path.rpartition("/")[2] for file in own if file.may_hold(None, near))
-            found[day_ns] = _digest([_FORMAT, self._deletes, *map(str.encode, names)])
+            found[day_ns] = version_of([_FORMAT, self._deletes, *map(str.encode, names)])
         return found
-
-
-def evidence_version(series: Mapping[str, StoredSeries], day_ns: int) -> str:
-    """Return a text that changes with the complete time that a day's readings depend on."""
-    near = _with_adjacent_days(Range(day_ns, day_ns + DAY_NS))
-    parts = []
-    for kind in sorted(series):
-        covered = RangeArray.of(series[kind].covered)
-        if own := covered[(covered.ends > near.start_ns) & (covered.starts < near.end_ns)]:
-            bounds = np.clip([own.starts, own.ends], near.start_ns, near.end_ns)
-            parts += [kind.encode(), bounds.tobytes()]
-    return _digest(parts)
 
 
 def read_minutes(
@@ -125,12 +100,3 @@ def _at_steps(rows: pa.Table, days: np.ndarray, minutes: int) -> pa.Table:
     for name in MINUTE_SUMS:
         columns[name] = rows[name].to_numpy().reshape(-1, DAY_MINUTES)[days].reshape(-1, minutes).sum(axis=1)
     return pa.table(columns).select(MINUTES_READ_COLUMNS.names).cast(MINUTES_READ_COLUMNS)
-
-
-def _with_adjacent_days(span: Range) -> Range:
-    """A state may be a day old, and the estimate of the exchange's clock uses the hours around it."""
-    return Range(max(0, span.start_ns - DAY_NS), span.end_ns + DAY_NS)
-
-
-def _digest(parts: Iterable[bytes]) -> str:
-    return hashlib.blake2b(b"\0".join(parts), digest_size=12).hexdigest()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
@@ -41,7 +42,9 @@ def fetch_recordings(settings: JobSettings) -> list[Recording] | None:
     return None if states is None else [state.recording for state in states]
 
 
-def fetch_recording_states(settings: JobSettings) -> list[RecordingState] | None:
+def fetch_recording_states(
+    settings: JobSettings, stopping: threading.Event | None = None
+) -> list[RecordingState] | None:
     """Like :func:`fetch_recordings`, with the tickers that each stands for."""
     # Ask only an explicitly configured manager, because one at the default address may manage other tables.
     if "manager_request_endpoint" not in settings.model_fields_set:
@@ -55,7 +58,7 @@ def fetch_recording_states(settings: JobSettings) -> list[RecordingState] | None
             opened.callback(sockets[-1].close, 0)
         states: list[RecordingState] = []
         offset = 0
-        while (page := _request_recordings_page(sockets, offset)) is not None:
+        while (page := _request_recordings_page(sockets, offset, stopping or threading.Event())) is not None:
             states += page.states
             offset = page.next_offset
             if not offset:
@@ -63,13 +66,13 @@ def fetch_recording_states(settings: JobSettings) -> list[RecordingState] | None
     return None
 
 
-def _request_recordings_page(sockets: Sequence[Any], offset: int) -> RecordingReply | None:
+def _request_recordings_page(sockets: Sequence[Any], offset: int, stopping: threading.Event) -> RecordingReply | None:
     """Request one page of recordings from every manager. Return the leader's reply, or None after a timeout."""
     for socket in sockets:
         send(socket, encode(RecordingRequest(action=RecordingRequest.LIST, offset=offset)))
     poller = Poller(sockets)
     deadline = time.monotonic() + _REPLY_TIMEOUT_S
-    while time.monotonic() < deadline:
+    while time.monotonic() < deadline and not stopping.is_set():
         poller.wait(100)
         for frames in filter(None, map(receive, sockets)):
             with suppress(EnvelopeError):

@@ -9,7 +9,8 @@ from contextlib import ExitStack, closing
 import pytest
 import zmq
 
-from relay.errors import RetryableError, StorageError
+from relay.errors import PeerError, RetryableError, StorageError
+from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.protocol.envelope import encode
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
@@ -19,6 +20,7 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.pages import PagedTables
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.reader import open_tables
+from relay.tables.rows.minute_versions import week_of
 from relay.tables.writer import open_writable_tables
 from relay_client.common import reader_link
 from tests.support.client_world import ready_world
@@ -37,6 +39,12 @@ def where(tmp_path_factory):
     add_ticks(tables, range(500, 1_000))
     tables.merge_bars(bars(range(1_000)), reached=SourceOffsets("history", "c", "t", {0: 1}), batch_id=1)
     return settings
+
+
+@pytest.fixture(scope="module")
+def reader(where):
+    with running_reader(where) as address:
+        yield address
 
 
 def test_paged_reads_equal_direct_ones(where, monkeypatch):
@@ -92,6 +100,22 @@ def test_no_mutated_request_causes_an_internal_error(where):
             assert part.error_code not in ("INTERNAL", "STORAGE"), body
             if part.parts:
                 dealer.send_multipart(encode(ReadMore(read_id=part.read_id, received=1)))
+
+
+@pytest.mark.parametrize(
+    ("read", "text"),
+    [
+        (lambda tables: tables.market_changes_of([BTC] * 1_001), "1 to 1,000 tickers"),
+        (lambda tables: tables.read_settlements_of([BTC], within=EVER), "ask in parts"),
+        (lambda tables: tables.read_bars_of([BTC], 60, within=DAY), "ask in parts"),
+        (lambda tables: tables.read_minutes([BTC], 60, within=DAY), "one week"),
+        (lambda tables: tables.read_minutes([BTC], 420, within=week_of(FIRST_DAY_NS)), "divide a day"),
+        (lambda tables: tables.read_last_rows_of(TICK, [BTC], within=Range(0, 1), names=["price"]), "the columns"),
+    ],
+)
+def test_a_read_of_several_tickers_has_limits_because_it_has_no_pages(reader, read, text):
+    with remote_tables(reader) as remote, pytest.raises(PeerError, match=text):
+        read(remote)
 
 
 def test_a_client_with_only_the_gateways_address_imports_no_storage_library(tmp_path):

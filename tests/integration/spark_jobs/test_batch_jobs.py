@@ -27,6 +27,7 @@ from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.sampling import sample_asset
 from relay.tables.assets.totals import all_total_rows
 from relay.tables.reader import open_tables
+from relay.tables.rows.minute_versions import week_of
 from spark_jobs.bars.messages import message_of_bar
 from spark_jobs.bars.stored_bar import bar_of_ticks, build_gap_timeline
 from spark_jobs.batch.audit import VERDICTS
@@ -38,7 +39,7 @@ from spark_jobs.runtime.checkpoints import lock_checkpoints
 from tests.support.feeds.fills import published_markets, store_markets
 from tests.support.feeds.sharded_feeds import FeedLog
 from tests.support.servers.spark import session_on
-from tests.support.stored.assets import HOUR, NAMESAKE, at, store_venues
+from tests.support.stored.assets import HOUR, MEMBERS, NAMESAKE, at, store_venues
 from tests.support.stored.batches import BASE_NS, BTC, MINUTE_NS, batch, record
 from tests.support.stored.research import START_NS, expected_bars, made_up_market, mid, quote_of, store
 from tests.support.stored.stored_files import flip, stored_paths
@@ -204,6 +205,14 @@ def test_executors_compare_an_asset_in_parts_as_one_call_does(lake: Lake, tmp_pa
     assert len(list((tmp_path / "out" / "samples").iterdir())) == 4
     assert pq.read_table(tmp_path / "out" / "samples").to_pylist() == market_rows(grid).to_pylist()
     assert pq.read_table(tmp_path / "out" / "totals").to_pylist() == all_total_rows(grid).to_pylist()
+
+
+def test_executors_make_the_summaries_that_reads_then_use(lake: Lake):
+    store_venues(lake.settings.tables(), MEMBERS[:2])
+    assert [json.loads(lake.run("summarize", "--json").stdout)["market_days"] for _ in range(2)] == [4, 0]
+    tickers = [venue.ticker for venue in MEMBERS[:2]]
+    hours = open_tables(lake.settings.tables()).read_minutes(tickers, 3_600, within=week_of(at(0)))
+    assert len(hours) == 4 * 24
 
 
 def test_executors_join_quotes_and_make_bars_as_the_sdk_does(lake: Lake, tmp_path: Path):

@@ -15,6 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
 from relay.tables.assets.query import AssetQuery
 from relay_client.assets.recording import choose_asset
+from relay_client.common.concurrent_flows import run_together
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
 from relay_client.stored.fetching import fetch_rows
@@ -24,6 +25,7 @@ __all__ = ["fetch_asset"]
 
 _PERIODS_NS = (HOUR_NS, 15 * MINUTE_NS, 5 * MINUTE_NS, MINUTE_NS)
 """The periods of bars that all exchanges have, or that the platform makes from theirs."""
+_FETCHES_AT_ONCE = 10
 _UNSERVED = (ErrorCode.NOT_IMPLEMENTED, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BEFORE_LISTING)
 
 
@@ -33,18 +35,27 @@ def fetch_asset(context: ClientContext, query: AssetQuery, times: range, timeout
         return []
     choice = yield from choose_asset(context, query.asset, (BARS, FUNDING.name, OPEN_INTEREST.name), timeout_s)
     failures = list(choice.notices)
-    for ticker, kinds in sorted(pair for markets in choice.kinds.values() for pair in markets.items()):
-        if not query.is_allowed(ticker) or query.is_excluded(ticker):
-            continue
-        for name, fetch in _fetches(context, ticker, kinds, times, timeout_s):
-            try:
-                yield from fetch
-            except (PeerError, RetryableError) as error:
-                if error.code in (ErrorCode.TIMEOUT, ErrorCode.CANCELLED):
-                    raise
-                if error.code not in _UNSERVED:
-                    failures.append(f"the {name} of {ticker} could not be fetched: {error}")
-    return failures
+
+    def attempt(ticker: str, name: str, fetch: Flow[object]) -> Flow[None]:
+        try:
+            yield from fetch
+        except (PeerError, RetryableError) as error:
+            if error.code in (ErrorCode.TIMEOUT, ErrorCode.CANCELLED):
+                raise
+            if error.code not in _UNSERVED:
+                failures.append(f"the {name} of {ticker} could not be fetched: {error}")
+
+    fetches = [
+        (ticker, *fetch)
+        for markets in choice.kinds.values()
+        for ticker, kinds in markets.items()
+        if query.is_allowed(ticker) and not query.is_excluded(ticker)
+        for fetch in _fetches(context, ticker, kinds, times, timeout_s)
+    ]
+    # In this order, the fetches that run together are mostly of different exchanges.
+    fetches.sort(key=lambda one: (one[1], one[0]))
+    yield from run_together((attempt(*one) for one in fetches), count_max=_FETCHES_AT_ONCE)
+    return sorted(failures)
 
 
 def _fetches(
@@ -64,12 +75,13 @@ def _fetches(
             period=period_ns // SECOND_NS,
             limit=None,
         )
-        yield "bars", histories(context, ticker, query_of, timeout_s=timeout_s, on_progress=None)
+        yield "bars", histories(context, ticker, query_of, timeout_s=timeout_s, on_progress=_show_nothing)
+    fetch = partial(fetch_rows, context, ticker, timeout_s=timeout_s, on_progress=_show_nothing)
     if is_contract(ticker) and FUNDING.name in kinds:
-        yield (
-            "funding",
-            fetch_rows(context, ticker, FUNDING, Range(first_ns - DAY_NS, times[-1] + 1), timeout_s=timeout_s),
-        )
+        yield "funding", fetch(FUNDING, Range(first_ns - DAY_NS, times[-1] + 1))
     if is_contract(ticker) and OPEN_INTEREST.name in kinds:
-        within = Range(first_ns - HOUR_NS, times[-1] + 1)
-        yield "open interest", fetch_rows(context, ticker, OPEN_INTEREST, within, timeout_s=timeout_s)
+        yield "open interest", fetch(OPEN_INTEREST, Range(first_ns - HOUR_NS, times[-1] + 1))
+
+
+def _show_nothing(_progress: object) -> None:
+    """A terminal has room for one progress bar, not for one of each fetch."""

@@ -33,12 +33,19 @@ def test_rows_without_a_recording_are_a_subscription_only_since_the_list_is_foll
     assert listed(log, 160, [], [ETH]) == []
 
 
-def test_a_pattern_gains_a_market_when_that_is_listed_and_a_kind_when_that_is_added():
+def test_a_kind_begins_when_it_is_added():
     log = RecordingLog(RECORDED_COLUMNS.empty_table(), started_ns=100)
-    listed(log, 130, [state("*.BINANCE", 110, BTC)])
-    addition = RecordingAddition(kind="quote", added_at=150)
-    both = state("*.BINANCE", 110, BTC, ETH, kinds=["quote", "tick"], additions=[addition])
-    assert listed(log, 160, [both]) == [(BTC, "quote", 150, True), (ETH, "quote", 150, True), (ETH, "tick", 130, True)]
+    both = state(BTC, 110, kinds=["quote", "tick"], additions=[RecordingAddition(kind="quote", added_at=150)])
+    assert listed(log, 160, [both]) == [(BTC, "quote", 150, True), (BTC, "tick", 110, True)]
+
+
+def test_a_pattern_gains_a_series_with_its_first_rows_and_keeps_it_while_it_has_no_market_list():
+    log = RecordingLog(RECORDED_COLUMNS.empty_table(), started_ns=100)
+    pattern = state("*.BINANCE", 110, BTC, ETH)
+    assert listed(log, 130, [pattern], [BTC]) == [(BTC, "tick", 110, True)]
+    assert listed(log, 160, [pattern], [BTC, ETH]) == [(ETH, "tick", 130, True)]
+    assert listed(log, 190, [RecordingState(recording=pattern.recording)]) == []
+    assert listed(log, 220, []) == [(BTC, "tick", 190, False), (ETH, "tick", 190, False)]
 
 
 def test_a_restart_goes_on_from_the_stored_changes_and_two_owners_make_one_recording():
