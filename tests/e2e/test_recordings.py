@@ -28,6 +28,12 @@ def stored(platform, first):
     return [(row["trade_number"], row["price"], row["amount"]) for row in rows if row["trade_number"] >= first]
 
 
+def is_noted_as_recorded(platform):
+    with closing(platform.lake()) as lake:
+        changes = lake.read_recording_changes().to_pylist()
+    return [row["is_recorded"] for row in changes if (row["ticker"], row["kind"]) == (TICKER, "tick")][-1:] == [True]
+
+
 def resumable(platform, first):
     """The manager learns where a new feed has begun from a heartbeat, and those are 250 trades apart."""
     wait_until(lambda: len(stored(platform, first)) > 750, what="a few heartbeats", deadline_s=180)
@@ -77,12 +83,14 @@ def test_the_tables_equal_the_exchange_after_manager_and_ingestor_were_down(plat
             for typo in ("DOGE/USTD.BINANCE", "*/USTD.BINANCE"):
                 with pytest.raises(PeerError, match="USTD"):
                     client.recordings.add(typo)
+        wait_until(lambda: is_noted_as_recorded(platform), what="the recording's start in the tables", deadline_s=180)
         [listed] = json.loads(platform.command("record", "list", "--json").stdout)
         assert listed["completeness"].keys() == {"tick", "ohlc:1m"}
     finally:
         removed = platform.command("record", "remove", PATTERN)
         platform.simulation("/control/drive", market | {"per_second": 0})
     assert removed.returncode == 0, removed.stderr
+    wait_until(lambda: not is_noted_as_recorded(platform), what="the recording's end in the tables", deadline_s=180)
 
 
 @pytest.mark.release

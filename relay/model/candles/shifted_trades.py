@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from relay.model.candles.comparison import DIGITS, BarPair, Mismatch
 from relay.model.periods import MINUTE_NS, SECOND_NS
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, union
 
 __all__ = ["SHIFT_MAX_NS", "EdgeTrades", "ShiftedTrades", "find_shifted_trades"]
 
@@ -63,15 +63,18 @@ def find_shifted_trades(
         excesses = {one.start_ns: _excess(one, has_float_volumes) for one in found if one.name == "volume"}
         if not excesses:
             return None
-        for starts in _consecutive_minutes(pairs):
-            edges = [*starts, starts[-1] + MINUTE_NS]
+        explained = 0
+        # The outer minutes of a run are left out, because the trades beyond them may not be stored.
+        for edges in (starts[1:] for starts in _consecutive_minutes(pairs) if len(starts) > 2):
+            own = [excesses.get(at, _ZERO) for at in edges[:-1]]
             cuts = [_possible_carries(edge_trades(at)) for at in edges]
-            for first, end, is_short in _unexplained_minutes([excesses.get(at, _ZERO) for at in starts], cuts):
+            explained += sum(excess > 0 for excess in own)
+            for first, end, is_short in _unexplained_minutes(own, cuts):
+                explained -= sum(excess > 0 for excess in own[first:end])
                 unexplained.append(Range(edges[first], edges[end]))
                 if is_short:
                     short.append(unexplained[-1])
-    explained = (at for at in excesses if excesses[at] > 0 and not intersect(Range(at, at + 1), unexplained))
-    return ShiftedTrades(sum(1 for _ in explained), tuple(union(unexplained)), tuple(short))
+    return ShiftedTrades(explained, tuple(unexplained), tuple(short))
 
 
 def _excess(volume: Mismatch, has_float_volumes: bool) -> Decimal:
@@ -103,15 +106,13 @@ def _unexplained_minutes(excesses: Sequence[Decimal], cuts: Sequence[_Carries]) 
     backward.reverse()
     suspects = (Range(count - 1 - first, last + 1) for first, last in zip(reversed(firsts), lasts, strict=True))
     for stretch in union(suspects):
-        # The outer minutes may exchange volume with trades that are not stored.
-        first = max(stretch.start_ns, 1)
-        end = min(stretch.end_ns, count - 1)
-        is_short = first < end and min(backward[end]) - max(forward[first]) > sum(excesses[first:end])
-        # Neither a loss nor a carry makes such an excess, so the candles follow another rule here.
-        minutes = range(stretch.start_ns, stretch.end_ns)
-        if is_short and all(excesses[at] <= max(cuts[at + 1]) - min(cuts[at]) for at in minutes):
-            yield first, end, True
-        yield stretch.start_ns, stretch.end_ns, False
+        first = stretch.start_ns
+        end = stretch.end_ns
+        lacks_volume = min(backward[end]) - max(forward[first]) > sum(excesses[first:end])
+        # Neither a loss nor a carry makes a larger excess. The candles then follow another rule.
+        is_plausible = all(excesses[at] <= max(cuts[at + 1]) - min(cuts[at]) for at in range(first, end))
+        # Such a rule may also have moved volume from beyond an end.
+        yield first, end, lacks_volume and is_plausible and first > 0 and end < count
 
 
 def _follow_carries(excesses: Sequence[Decimal], cuts: Sequence[_Carries]) -> tuple[list[_Carries], list[int]]:

@@ -59,7 +59,9 @@ def short_minutes(candles: CheckResult, market: Agreement) -> list[Range]:
             return not is_short[start_ns]
         return not is_steady and not intersect(minute_of(start_ns), candles.checked)
 
-    short = (at for at in is_short if is_short[at])
+    short = [at for at in is_short if is_short[at]]
+    if candles.shifted and candles.shifted.excesses:
+        short = [at for at in short if intersect(minute_of(at), candles.shifted.unexplained)]
     return [minute_of(at) for at in short if not may_offset(at - MINUTE_NS) and not may_offset(at + MINUTE_NS)]
 
 

@@ -230,3 +230,16 @@ def test_a_shift_is_explained_although_the_candles_sum_binary_floats():
     fills, _ = shifted_market(1, 30, 8)
     candles = candles_of(delayed(fills, 30 * MS), has_noise=True)
     assert len(compared("ABC/USD.COINBASE", fills[:500] + fills[501:], candles).shifted.short) == 1
+
+
+@SEEDS
+@pytest.mark.parametrize("shift_ms", [-1_500, 400])
+def test_whole_amounts_that_explain_much_by_chance_show_no_loss_in_any_short_window(shift_ms, seed):
+    fills = [one._replace(amount=one.amount // 2 + 1) for one in made_up_fills(seed, START_NS, 40, bursts=30)]
+    candles = candles_of(delayed(fills, shift_ms * MS))
+    for first in range(1, 30):
+        span = Range(START_NS + first * MINUTE, START_NS + (first + 9) * MINUTE)
+        sums = PeriodSums(60, conventions_of(PLAIN))
+        sums.add(trade_rows(PLAIN, [one for one in fills if span.start_ns <= one.time_ns < span.end_ns]))
+        result = check_against_candles(sums, StoredCandles(bar_rows(PLAIN, candles), [span]), [span], span)
+        assert result.shifted.unexplained == ()
