@@ -18,7 +18,7 @@ OVERVIEW = {
         "run": "Run a ccxt program on the relay's data.",
     },
     "Alerts": {
-        "triggers": "List and cancel triggers.",
+        "triggers": "Add, list or cancel alerts.",
         "events": "Show and acknowledge your events.",
         "notify": "Send your alerts to a chat, by mail or to a webhook.",
     },

@@ -69,6 +69,7 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
         readers=settings.readers,
         is_simulated=settings.simulated,
         recorded_ticker=settings.recorded_ticker,
+        lacks_notifier=settings.lacks_notifier,
         catalog_uri=settings.catalog_uri,
         catalog_name=settings.catalog_name,
         warehouse=settings.warehouse,

@@ -91,6 +91,8 @@ class GatewaySettings(PartSettings):
     """Tell clients that prices are simulated, because the ingestors use the simulated exchange."""
     recorded_ticker: str = ""
     """The ticker that the simulated exchange serves from a recording."""
+    lacks_notifier: bool = False
+    """Tell clients that the platform runs no notifier. ``relay up`` sets it."""
     status_hosts: tuple[str, ...] = ()
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"

@@ -111,6 +111,8 @@ def _firing_to_user_event(firing: CEPTriggerEvent, notified: NotificationTarget)
         "fired_at": format_ns(firing.fired_at),
         "is_late": firing.is_late,
     }
+    if firing.matched and firing.matched[-1].series:
+        payload["series"] = firing.matched[-1].series
     return UserEvent(
         user_id=notified.user,
         event_id=str(uuid.uuid5(uuid.UUID(firing.trigger_id), firing.match_id)),

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from relay.model.tickers import parse_ticker
 from relay.patterns.fields import PatternError, choice, duration_ns, period, ticker, units, whole
-from relay.patterns.series import SERIES, series_name
+from relay.patterns.series import FUNDING_SPREAD, SERIES_NAMES, series_name, spread_name
 from relay.patterns.values import (
     COMPARISONS_MAX,
     CONDITIONS_MAX,
     EXACT_DECIMALS,
+    FUNDING_PERIOD_MS_MAX,
     MEMBERS_MAX,
     MULTIPLE_MAX,
     PERCENT_MAX,
@@ -16,6 +18,7 @@ from relay.patterns.values import (
     REPEATS_MAX,
     SILENCE_MS_MAX,
     SOURCES_MAX,
+    SPREAD_MARKETS_MAX,
     TICK_REACH_MS_MAX,
     VOLUME_COUNT_MAX,
     WINDOW_MS_MAX,
@@ -149,11 +152,39 @@ def _compile_threshold(place: str, condition: trigger_pb2.ThresholdCondition) ->
 
 
 def _compile_series_threshold(place: str, condition: trigger_pb2.SeriesCondition) -> LevelCrossing:
-    if condition.series not in SERIES:
-        raise PatternError(f"{place}.series", f"expected one of {', '.join(SERIES)}, got {condition.series[:80]!r}")
-    source = Source(series_name(ticker(f"{place}.ticker", condition.ticker), condition.series), 0)
+    source = Source(_series_source_name(place, condition), 0)
     level = units(f"{place}.level", condition.level, scale=EXACT_DECIMALS)
     return LevelCrossing(source, level, choice(f"{place}.direction", Direction, condition.direction))
+
+
+def _series_source_name(place: str, condition: trigger_pb2.SeriesCondition) -> str:
+    if condition.series not in SERIES_NAMES:
+        names = ", ".join(SERIES_NAMES)
+        raise PatternError(f"{place}.series", f"expected one of {names}, got {condition.series[:80]!r}")
+    first = ticker(f"{place}.ticker", condition.ticker)
+    if condition.series == FUNDING_SPREAD:
+        return _spread_source_name(place, first, condition)
+    if condition.other_tickers or condition.funding_period_ms:
+        raise PatternError(
+            f"{place}.series",
+            f"expected {FUNDING_SPREAD} with other_tickers or funding_period_ms, got {condition.series}",
+        )
+    return series_name(first, condition.series)
+
+
+def _spread_source_name(place: str, first: str, condition: trigger_pb2.SeriesCondition) -> str:
+    where = f"{place}.other_tickers"
+    count = 1 + len(condition.other_tickers)
+    if count > SPREAD_MARKETS_MAX:
+        raise PatternError(where, f"expected at most {SPREAD_MARKETS_MAX} markets, got {count}; name fewer")
+    tickers = {first, *(ticker(f"{where}[{index}]", one) for index, one in enumerate(condition.other_tickers))}
+    exchanges = {parse_ticker(one).exchange for one in tickers}
+    if len(exchanges) < 2:
+        raise PatternError(
+            where, f"expected perpetuals of at least two exchanges, got only {min(exchanges)}; name more, or the asset"
+        )
+    duration_ns(f"{place}.funding_period_ms", condition.funding_period_ms, max_ms=FUNDING_PERIOD_MS_MAX)
+    return spread_name(tickers, condition.funding_period_ms)
 
 
 def _compile_move(place: str, condition: trigger_pb2.MoveCondition) -> PriceMove:

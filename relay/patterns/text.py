@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from relay.model.periods import format_period
+from relay.patterns.series import FUNDING_SPREAD
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = ["pattern_text"]
@@ -58,7 +59,11 @@ def _format_threshold(threshold: trigger_pb2.ThresholdCondition) -> str:
 
 
 def _format_series_condition(series: trigger_pb2.SeriesCondition) -> str:
-    return f"{series.ticker} {series.series} {_enum_label(_CROSSES, series.direction)} {series.level}"
+    crossing = f"{_enum_label(_CROSSES, series.direction)} {series.level}"
+    if series.series == FUNDING_SPREAD:
+        markets = ", ".join([series.ticker, *series.other_tickers])
+        return f"{series.series} for {_format_duration(series.funding_period_ms)} {crossing} among {markets}"
+    return f"{series.ticker} {series.series} {crossing}"
 
 
 def _format_move(move: trigger_pb2.MoveCondition) -> str:

@@ -13,13 +13,14 @@ from typing import NamedTuple
 
 from relay.model.periods import DAY_MS
 from relay.model.scaled import DECIMALS_MAX
-from relay.patterns.series import feed_for_source, split_series
+from relay.patterns.series import feeds_for_source, source_tickers
 
 __all__ = [
     "COMPARISONS_MAX",
     "CONDITIONS_MAX",
     "COOLDOWN_MS_MAX",
     "EXACT_DECIMALS",
+    "FUNDING_PERIOD_MS_MAX",
     "LEVEL_DECIMALS",
     "LEVEL_DIGITS",
     "MEMBERS_MAX",
@@ -30,6 +31,7 @@ __all__ = [
     "REPEAT_EVENTS_MAX",
     "SILENCE_MS_MAX",
     "SOURCES_MAX",
+    "SPREAD_MARKETS_MAX",
     "STEPS_MAX",
     "TICK_REACH_MS_MAX",
     "VOLUME_COUNT_MAX",
@@ -69,6 +71,8 @@ MEMBERS_MAX = 16
 CONDITIONS_MAX = 48
 COMPARISONS_MAX = 16
 SOURCES_MAX = 8
+SPREAD_MARKETS_MAX = 32
+FUNDING_PERIOD_MS_MAX = 366 * DAY_MS
 WINDOW_MS_MAX = 31 * DAY_MS
 SILENCE_MS_MAX = 31 * DAY_MS
 TICK_REACH_MS_MAX = DAY_MS
@@ -299,9 +303,9 @@ class CompiledPattern:
     @property
     def tickers(self) -> tuple[str, ...]:
         """All tickers, sorted."""
-        return tuple(sorted({split_series(source.ticker)[0] for source in self.sources}))
+        return tuple(sorted({ticker for source in self.sources for ticker in source_tickers(source.ticker)}))
 
     @property
     def feeds(self) -> tuple[str, ...]:
         """The feeds that the manager must keep running for the pattern, sorted."""
-        return tuple(sorted({feed_for_source(source.ticker) for source in self.sources}))
+        return tuple(sorted({feed for source in self.sources for feed in feeds_for_source(source.ticker)}))

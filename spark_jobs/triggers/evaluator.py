@@ -21,7 +21,7 @@ import msgspec
 
 from relay.errors import PeerError
 from relay.model.times import TIME_NS_MAX
-from relay.patterns.series import split_series
+from relay.patterns.series import FUNDING_SPREAD, source_tickers, split_series
 from relay.patterns.values import Source
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import FeedRecord
@@ -33,6 +33,7 @@ from spark_jobs.ticks.checks import AHEAD_NS_MAX, messages_of
 from spark_jobs.triggers.engine.gap_wait import GapWait
 from spark_jobs.triggers.engine.matcher import Matcher
 from spark_jobs.triggers.engine.series_feed import SeriesFeed
+from spark_jobs.triggers.engine.spread_feed import SpreadFeed
 from spark_jobs.triggers.engine.values import (
     BarEvent,
     MatcherOutput,
@@ -53,6 +54,7 @@ class _State(msgspec.Struct, array_like=True):
     clients: dict[str, str]
     waits: dict[str, GapWait] = msgspec.field(default_factory=dict)
     series: list[SeriesFeed] = msgspec.field(default_factory=list)
+    spreads: list[SpreadFeed] = msgspec.field(default_factory=list)
 
 
 _DECODER = msgspec.msgpack.Decoder(_State)
@@ -82,7 +84,8 @@ class TriggerEvaluator:
         self._periods_by_ticker: dict[str, frozenset[int]] = {}
         self._clients: dict[str, str] = {}
         self._waits: defaultdict[str, GapWait] = defaultdict(GapWait)
-        self._series: dict[str, list[SeriesFeed]] = {}
+        self._feeds: dict[str, SeriesFeed | SpreadFeed] = {}
+        self._series: dict[str, list[SeriesFeed | SpreadFeed]] = {}
         self._sources_changed = False
         if state:
             saved = _DECODER.decode(state)
@@ -91,7 +94,7 @@ class TriggerEvaluator:
             self._periods_by_ticker = _periods_by_ticker(self.matcher.sources)
             self._bars.restore(saved.bars)
             self._waits.update(saved.waits)
-            self._sync_series(saved.series)
+            self._sync_series([*saved.series, *saved.spreads])
             for ticker, bars in self._bars.tickers.items():
                 self._waits[ticker].track_gaps(bars.gaps)
 
@@ -193,8 +196,9 @@ class TriggerEvaluator:
     def encode(self) -> bytes:
         """Return the state of the matcher and its bars, and the triggers' owners."""
         self._sync_sources()
-        series = [feed for feeds in self._series.values() for feed in feeds]
-        state = _State(self.matcher.encode(), self._bars.encode(), self._clients, self._waits, series)
+        series = [feed for feed in self._feeds.values() if isinstance(feed, SeriesFeed)]
+        spreads = [feed for feed in self._feeds.values() if isinstance(feed, SpreadFeed)]
+        state = _State(self.matcher.encode(), self._bars.encode(), self._clients, self._waits, series, spreads)
         return msgspec.msgpack.encode(state)
 
     def _on_trades(self, ticker: str, trades: Iterable[BarTrade], fired: list[OwnedMatch]) -> None:
@@ -287,8 +291,8 @@ class TriggerEvaluator:
                 self._sources_changed = True
 
     def _follows_gap(self, item: MatchItem) -> bool:
-        feeds = self._series.get(split_series(item.ticker)[0], ())
-        return any(feed.name == item.ticker and item.number in feed.late for feed in feeds)
+        feed = self._feeds.get(item.ticker)
+        return feed is not None and item.number in feed.late
 
     def _periods_of(self, ticker: str) -> frozenset[int]:
         return self._periods_by_ticker.get(ticker, frozenset())
@@ -300,7 +304,7 @@ class TriggerEvaluator:
         before = self._periods_by_ticker
         self._periods_by_ticker = _periods_by_ticker(self.matcher.sources)
         self._sources_changed = False
-        self._sync_series([feed for feeds in self._series.values() for feed in feeds])
+        self._sync_series(self._feeds.values())
         for ticker in before.keys() - self._periods_by_ticker.keys():
             self._bars.forget(ticker)
             self._waits.pop(ticker, None)
@@ -308,13 +312,18 @@ class TriggerEvaluator:
             if periods != before.get(ticker):
                 self._bars.update_periods(ticker)
 
-    def _sync_series(self, known: Iterable[SeriesFeed]) -> None:
+    def _sync_series(self, known: Iterable[SeriesFeed | SpreadFeed]) -> None:
         by_name = {feed.name: feed for feed in known}
+        names = sorted({source.ticker for source in self.matcher.sources if split_series(source.ticker)[1]})
+        self._feeds = {name: by_name.get(name) or _new_feed(name) for name in names}
         self._series = {}
-        for name in sorted({source.ticker for source in self.matcher.sources}):
-            ticker, series = split_series(name)
-            if series:
-                self._series.setdefault(ticker, []).append(by_name.get(name) or SeriesFeed(name))
+        for name, feed in self._feeds.items():
+            for ticker in source_tickers(name):
+                self._series.setdefault(ticker, []).append(feed)
+
+
+def _new_feed(name: str) -> SeriesFeed | SpreadFeed:
+    return SpreadFeed.new(name) if split_series(name)[1] == FUNDING_SPREAD else SeriesFeed(name)
 
 
 def _is_plausible(message: Any, ticker: str) -> bool:

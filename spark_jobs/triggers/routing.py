@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from relay.patterns.series import split_series
+from relay.patterns.series import source_tickers
 from relay.patterns.values import Source
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from spark_jobs.triggers.step import TriggerChange, TriggerResult, choose_trigger_shard
@@ -34,7 +34,7 @@ class TriggerRoutes:
         if shard is None:
             shard = choose_trigger_shard(sources, len(self.tickers))
         self._trigger_ids[shard].add(change.request.trigger_id)
-        self.tickers[shard].update(split_series(source.ticker)[0] for source in sources)
+        self.tickers[shard].update(ticker for source in sources for ticker in source_tickers(source.ticker))
         self._changes[shard].append(change)
 
     def cancel(self, change: TriggerChange) -> None:

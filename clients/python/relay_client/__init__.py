@@ -61,6 +61,7 @@ from relay_client.stored.stored_batches import StoredBatches
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.ticker_lists import ByTicker
+from relay_client.triggers.alerts import NotifierWarning
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger
 from relay_client.values.book import Book, BookUnavailableError, Cost
@@ -147,6 +148,7 @@ __all__ = [
     "Loss",
     "MatchedEvent",
     "MissingIds",
+    "NotifierWarning",
     "OpenInterest",
     "Origin",
     "Outcome",

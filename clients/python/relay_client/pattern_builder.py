@@ -22,6 +22,7 @@ from decimal import Decimal
 from typing import Any, TypeAlias
 
 from relay.patterns.compile import PatternError, compile_pattern
+from relay.patterns.series import FUNDING_SPREAD
 from relay.protocol.v1 import trigger_pb2
 from relay_client.common.pattern_arguments import (
     checked_count,
@@ -255,6 +256,23 @@ class Subject:
         """A contract's open interest, in its unit of amount."""
         return self.series("open_interest")
 
+    @property
+    def basis_bps(self) -> SeriesSubject:
+        """How far a contract's mark price is above its index price, in basis points."""
+        return self.series("basis_bps")
+
+    def funding_spread(self, *others: str, funding_period: Duration = "8h") -> SeriesSubject:
+        """Return the widest difference between the funding rates of two exchanges, as a fraction.
+
+        ``when("BTC").funding_spread()`` compares the perpetuals that are recorded for that asset when the trigger is
+        registered. ``when(TICKER).funding_spread(OTHER, …)`` compares the named ones.
+
+        Args:
+            funding_period: the time that all rates are converted to.
+        """
+        tickers = tuple(checked_text(FUNDING_SPREAD, other) for other in others)
+        return SeriesSubject(self.ticker, FUNDING_SPREAD, tickers, milliseconds("funding_period", funding_period))
+
     def series(self, name: str) -> SeriesSubject:
         """Return a series by its name, such as ``mark_price``."""
         return SeriesSubject(self.ticker, checked_text("series", name))
@@ -342,10 +360,12 @@ class Subject:
 
 @dataclass(frozen=True, slots=True)
 class SeriesSubject:
-    """A series such as the mid price. It crosses levels as a price does, but never across a gap in its feed."""
+    """A series such as the mid price. It crosses levels as a price does, but never on a missing value."""
 
     ticker: str
     name: str
+    other_tickers: tuple[str, ...] = ()
+    funding_period_ms: int = 0
 
     def crosses_above(self, level: Number) -> PatternBuilder:
         """Match when it goes from below a level to above it."""
@@ -362,8 +382,15 @@ class SeriesSubject:
     def _crossing_pattern(
         self, method: str, level: Number, direction: trigger_pb2.ThresholdCondition.Direction
     ) -> PatternBuilder:
-        fields = {"ticker": self.ticker, "series": self.name, "level": number_text(method, level)}
-        return _step_to_builder(_Step(series=trigger_pb2.SeriesCondition(**fields, direction=direction)))
+        condition = trigger_pb2.SeriesCondition(
+            ticker=self.ticker,
+            series=self.name,
+            level=number_text(method, level),
+            direction=direction,
+            other_tickers=self.other_tickers,
+            funding_period_ms=self.funding_period_ms,
+        )
+        return _step_to_builder(_Step(series=condition))
 
 
 def when(ticker: str) -> Subject:

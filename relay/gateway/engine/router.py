@@ -94,6 +94,7 @@ class GatewayFacts:
     readers: tuple[str, ...] = ()
     is_simulated: bool = False
     recorded_ticker: str = ""
+    lacks_notifier: bool = False
 
     def transports(self) -> list[common_pb2.Transport]:
         """Return the transports for market data, starting with TCP, which is always available."""
@@ -328,6 +329,7 @@ class GatewayEngine:
             readers=facts.readers,
             is_simulated=facts.is_simulated,
             recorded_ticker=facts.recorded_ticker,
+            lacks_notifier=facts.lacks_notifier,
             catalog_uri=facts.catalog_uri,
             catalog_name=facts.catalog_name,
             warehouse=facts.warehouse,

@@ -221,6 +221,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
     if settings.spark_workers > 2:
         limits = ("ticks_per_batch_max", "bars_records_per_batch_max", "triggers_records_per_batch_max")
         tables["job"] |= dict.fromkeys(limits, settings.spark_workers * _BATCH_RECORDS_PER_CORE)
+    tables["gateway"]["lacks_notifier"] = not settings.notify_urls.get_secret_value().strip()
     if not settings.live:
         tables["ingestor"]["simulation_url"] = f"http://{host}:{ports.simulation}"
         recorded = str(parse_ticker(settings.replay_ticker)) if settings.replay_ticker else ""

@@ -78,9 +78,9 @@ class TickEventSource:
         self._new_ratios: list[tuple[SourceListener, int, int, RatioSeries]] = []
         self._silences = SilenceTimers()
         self._reach = Lookback()
-        series = SERIES.get(split_series(state.ticker)[1])
-        self._is_trades = series is None
-        self._forgets_at_gaps = series is not None and not series.is_slow
+        series = split_series(state.ticker)[1]
+        self._is_trades = not series
+        self._forgets_at_gaps = series in SERIES and not SERIES[series].is_slow
 
     def is_complete(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event in [from_ns, before_ns) has arrived."""

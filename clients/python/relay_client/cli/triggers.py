@@ -1,8 +1,9 @@
-"""``relay triggers``: list and cancel triggers."""
+"""``relay triggers``: add, list and cancel triggers."""
 
 from __future__ import annotations
 
 import json
+import warnings
 from typing import Any
 
 import click
@@ -13,6 +14,7 @@ from relay.model.times import format_ns
 from relay.patterns.text import pattern_text
 from relay.protocol.codes import ErrorCode
 from relay_client.cli.options import connection_options, json_option, open_client
+from relay_client.triggers.alerts import WATCHED, NotifierWarning, alert_subject, crossing
 from relay_client.triggers.flows import Trigger
 
 __all__ = ["command"]
@@ -20,12 +22,55 @@ __all__ = ["command"]
 
 @click.group("triggers")
 def command() -> None:
-    """List and cancel triggers; they are registered with the SDK.
+    """Add alerts, and list and cancel triggers. Other patterns are registered with the SDK.
 
     \b
+    relay triggers add BTC --on funding_spread --above 0.0005
     relay triggers list
     relay triggers cancel TRIGGER_ID
     """
+
+
+@command.command("add")
+@click.argument("markets", nargs=-1, required=True)
+@click.option("--on", "watched", type=click.Choice(WATCHED), default="price", show_default=True, help="What to watch.")
+@click.option("--above", metavar="LEVEL", help="Fire when it crosses this level upwards.")
+@click.option("--below", metavar="LEVEL", help="Fire when it crosses this level downwards.")
+@click.option("--funding-period", metavar="SPAN", help="The time that a funding spread is for; 8h by default.")
+@click.option("--cooldown", metavar="SPAN", default="1m", show_default=True, help="The least time between two firings.")
+@click.option("--one-shot", is_flag=True, help="End the alert with its first firing.")
+@json_option
+@connection_options
+def add(markets: tuple[str, ...], timeout: int | None, *, as_json: bool, **options: Any) -> None:
+    """Add an alert that notifies you when a value crosses a level.
+
+    MARKETS is one ticker. For a funding spread it is a recorded asset, or several perpetuals. Rates are fractions, so
+    0.0005 is 0.05 %.
+
+    \b
+    relay triggers add BTC/USDT.BINANCE --below 50000
+    relay triggers add BTC --on funding_spread --above 0.0005
+    relay triggers add BTC/USDT:USDT.OKX --on basis_bps --above 20
+
+    \b
+    Exit codes: 0 added, 2 wrong arguments, 3 refused, 4 try again.
+    """
+    subject = alert_subject(markets, options.pop("watched"), options.pop("funding_period"))
+    above = options.pop("above")
+    below = options.pop("below")
+    if (above is None) == (below is None):
+        raise click.UsageError("expected either --above or --below, got both or neither; add an alert for each level")
+    pattern = crossing(subject, "below", below) if above is None else crossing(subject, "above", above)
+    cooldown = options.pop("cooldown")
+    is_one_shot = options.pop("one_shot")
+    with open_client(**options) as client, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", NotifierWarning)
+        trigger = client.triggers.register(
+            pattern, cooldown=cooldown, one_shot=is_one_shot, listen=False, notify=True, timeout=timeout
+        )
+    click.echo(json.dumps(_as_json(trigger)) if as_json else _as_text(trigger))
+    for warning in caught:
+        click.echo(f"warning: {warning.message}", err=True)
 
 
 @command.command("list")

@@ -44,6 +44,7 @@ from relay_client.triggers.flows import (
     new_registration,
     open_stream,
     register,
+    resolved_pattern,
 )
 from relay_client.values.feed_events import Overrun
 
@@ -176,7 +177,7 @@ class Triggers:
                 a restarted program registers the same trigger, not a second one.
             listen: subscribe to its firings first, and buffer them (10,000) until :meth:`events` is called.
             notify: also store each firing as a user event, which waits in ``client.events()`` while you are
-                disconnected.
+                disconnected. The notifier sends it on; a ``NotifierWarning`` says if the platform runs none.
             timeout: seconds, by default ``request_timeout_seconds``.
 
         Raises:
@@ -186,6 +187,7 @@ class Triggers:
                 there are too many triggers.
             RetryableError: the gateway or the manager is unavailable. The trigger may have been registered.
         """
+        pattern = run(resolved_pattern(self._context, pattern, timeout_s=timeout), timeout)
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
@@ -257,6 +259,7 @@ class AsyncTriggers:
         timeout: float | None = None,  # noqa: ASYNC109 - a deadline for the request, enforced by the engine
     ) -> Trigger:
         """Register a trigger; see :meth:`Triggers.register`."""
+        pattern = await run_async(resolved_pattern(self._context, pattern, timeout_s=timeout), timeout)
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )

@@ -23,6 +23,7 @@ from relay.protocol.topics import TriggerTopic, is_uuid_text, split_feed
 from relay.protocol.v1 import trigger_pb2
 from relay_client.common.acting import ACTING_MARK
 from relay_client.common.arguments import flag, items, seconds, text, whole
+from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow, result_of
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
@@ -32,6 +33,7 @@ from relay_client.engine.control.answers import error_for
 from relay_client.engine.feeds.trigger_feed import TriggerGroup
 from relay_client.market_flows import check_tickers
 from relay_client.pattern_builder import Duration, PatternBuilder, milliseconds
+from relay_client.triggers.alerts import NO_NOTIFIER, NotifierWarning, with_asset_markets
 
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
@@ -47,6 +49,7 @@ __all__ = [
     "new_registration",
     "open_stream",
     "register",
+    "resolved_pattern",
 ]
 
 PatternLike: TypeAlias = PatternBuilder | trigger_pb2.Pattern
@@ -180,6 +183,13 @@ def open_stream(
     return TriggerStream(context, ids, start_ns=start_ns, buffer_max=size)
 
 
+def resolved_pattern(context: ClientContext, pattern: PatternLike, *, timeout_s: float | None) -> Flow[PatternLike]:
+    """Return a pattern that names markets where it named an asset."""
+    if not isinstance(pattern, PatternBuilder):
+        return pattern
+    return (yield from with_asset_markets(context, pattern, timeout_s=timeout_s))
+
+
 def new_registration(
     pattern: PatternLike,
     *,
@@ -231,6 +241,8 @@ def register(
     # Fail on any unknown ticker, since leaving one out would change the pattern's meaning.
     if unknown := (yield from check_tickers(context, trigger.tickers, kinds=kinds, timeout_s=_remaining_s(deadline_s))):
         raise next(iter(unknown.values()))
+    if request.notify_user and (yield from context.probe(timeout_s=_remaining_s(deadline_s))).lacks_notifier:
+        warn_caller(NO_NOTIFIER, NotifierWarning)
     before = context.trigger_streams.get(trigger.trigger_id)
     stream = TriggerStream(context, [trigger.trigger_id]) if listen and before is None else None
     try:

@@ -25,6 +25,7 @@ class RelayInfo:
         transports: the transports of market data that the relay offers: ``tcp``, ``shm``, ``udp``.
         encodings: the encodings that it offers in shared memory: ``protobuf``, ``sbe``.
         is_simulated: prices are simulated, except imported rows and those of ``recorded_ticker``.
+        lacks_notifier: the platform is known to run no notifier of its own.
     """
 
     relay_epoch: int
@@ -41,6 +42,7 @@ class RelayInfo:
     readers: tuple[str, ...] = ()
     is_simulated: bool = False
     recorded_ticker: str = ""
+    lacks_notifier: bool = False
 
     def simulates(self, ticker: str) -> bool:
         """Return whether a ticker's prices are simulated, unless they were imported."""
@@ -64,6 +66,7 @@ class RelayInfo:
             readers=tuple(reply.readers),
             is_simulated=reply.is_simulated,
             recorded_ticker=reply.recorded_ticker,
+            lacks_notifier=reply.lacks_notifier,
         )
 
 

@@ -50,7 +50,7 @@ def event_text(event: UserEvent) -> EventText:
     ticker, at = _extract_ticker_and_time(fields)
     if notice.title != shown["type"]:
         alert = _parse_fired_alert(fields) if event.type is EventType.ALERT_TRIGGERED and ticker else None
-        text = _alert_text(alert) if alert else notice.body
+        text = _alert_text(alert, str(fields.get("series", "price"))) if alert else notice.body
         return EventText(notice.title, text, notice.is_problem, ticker, at, alert)
     title = shown["type"].removeprefix("EVENT_").replace("_", " ").capitalize()
     text = f"{_format_payload(fields)}." if fields else payload if isinstance(payload, str) else shown["payload"]
@@ -70,8 +70,8 @@ def _parse_fired_alert(fields: Mapping[str, object]) -> FiredAlert:
     return FiredAlert(str(fields["trigger_id"]), str(fields.get("pattern", "")), price, bool(fields.get("is_late")))
 
 
-def _alert_text(alert: FiredAlert) -> str:
-    price = f" at the price {alert.price}" if alert.price else ""
+def _alert_text(alert: FiredAlert, series: str) -> str:
+    price = f" at the {series} {alert.price}" if alert.price else ""
     late = ", late, after a gap had been filled" if alert.is_late else ""
     pattern = f"{alert.pattern}. " if alert.pattern else ""
     return f"{pattern}The trigger {alert.trigger_id[:8]} fired{price}{late}."[:_TEXT_MAX]

@@ -12,10 +12,11 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Role
 from relay.patterns.text import pattern_text
-from relay.protocol.v1.trigger_pb2 import ThresholdCondition
+from relay.protocol.v1.trigger_pb2 import Pattern, ThresholdCondition
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_ticker
-from relay_client.pattern_builder import when
+from relay_client.common.flow import run_async
+from relay_client.triggers.alerts import NO_NOTIFIER, WATCHED, alert_subject, crossing, with_asset_markets
 from relay_client.triggers.flows import Trigger
 from relay_client.web.encoding import plain
 from relay_client.web.event_text import EventText, event_text
@@ -28,12 +29,14 @@ __all__ = ["trigger_routes"]
 
 
 class PriceAlert(BaseModel):
-    """A trigger that fires when the price crosses a level."""
+    """A trigger that fires when the price, or another value, crosses a level."""
 
     model_config = ConfigDict(extra="forbid")
 
-    ticker: str = Field(max_length=200)
-    price: str = Field(max_length=64, description="A decimal string", examples=["50000.5"])
+    ticker: str = Field(max_length=4_000, description="For funding_spread an asset, or several tickers with commas")
+    price: str = Field(max_length=64, description="The level, as a decimal string", examples=["50000.5"])
+    on: str = Field("price", pattern=f"^({'|'.join(WATCHED)})$", description="What to watch")
+    funding_period: str | None = Field(None, max_length=16, description="Of funding_spread; 8h by default")
     direction: Literal["above", "below", "either"] = "either"
     one_shot: bool = False
     cooldown_seconds: int = Field(60, ge=0, le=86_400)
@@ -49,6 +52,12 @@ class TriggerSummary(BaseModel):
     cooldown_ms: int
     expires_at: datetime | None
     levels: list[tuple[str, str]]
+
+
+class AlertSummary(TriggerSummary):
+    """A new alert. `warning` says if the platform runs no notifier that would send its firings."""
+
+    warning: str
 
 
 class EventSummary(BaseModel):
@@ -75,21 +84,17 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
         return [_summary(trigger) for trigger in await client.triggers.list() if is_visible(trigger.trigger_id)]
 
     @router.post("/triggers", status_code=201)
-    async def create_price_alert(alert: PriceAlert) -> TriggerSummary:
-        """Register a price alert. It runs until it is cancelled."""
-        require_access(Role.TRIGGERS, ticker=alert.ticker)
-        with attribute_errors_to_parameter("ticker"):
-            market = when(checked_ticker(alert.ticker))
-        crosses = {"above": market.crosses_above, "below": market.crosses_below, "either": market.crosses}
-        with attribute_errors_to_parameter("price"):
-            pattern = crosses[alert.direction](alert.price).build()
+    async def create_price_alert(alert: PriceAlert) -> AlertSummary:
+        """Register an alert on a price, a basis, a funding spread or another value. It runs until it is cancelled."""
+        pattern = await _alert_pattern(client, alert)
+        relay = await client.probe()
         cooldown = timedelta(seconds=alert.cooldown_seconds) or None
         with attribute_errors_to_parameter("ticker"):
             trigger = await client.triggers.register(
                 pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False, notify=True
             )
         recent.follow(trigger)
-        return _summary(trigger)
+        return AlertSummary(**dict(_summary(trigger)), warning=NO_NOTIFIER if relay.lacks_notifier else "")
 
     @router.delete("/triggers/{trigger_id}", status_code=204)
     async def cancel_trigger(trigger_id: UUID) -> None:
@@ -121,6 +126,28 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
             return [EventSummary(**event.to_dict(), described=event_text(event)) async for event in events][::-1]
 
     return router
+
+
+async def _alert_pattern(client: AsyncClient, alert: PriceAlert) -> Pattern:
+    """Return an alert's pattern, which names only tickers that the user may use."""
+    caller = require_access(Role.TRIGGERS)
+    markets = [name.strip() for name in alert.ticker.split(",")]
+    for name in markets:
+        if "/" in name:
+            require_access(ticker=name)
+    with attribute_errors_to_parameter("ticker"):
+        subject = alert_subject(markets, alert.on, alert.funding_period)
+    if "/" not in alert.ticker:
+        # An asset's markets are read from the tables.
+        require_access(Role.READ)
+    with attribute_errors_to_parameter("price"):
+        named = crossing(subject, alert.direction, alert.price)
+    with attribute_errors_to_parameter("ticker"):
+        pattern = await run_async(
+            with_asset_markets(client._context, named, allowed=caller.user.tickers, timeout_s=None)
+        )
+    with attribute_errors_to_parameter("price"):
+        return pattern.build()
 
 
 def _summary(trigger: Trigger) -> TriggerSummary:

@@ -3,11 +3,21 @@ import { get, send, subscribe } from "./api.js";
 import { attempt, byId, element, field, fillTable, link, onSubmit, poll } from "./dom.js";
 import { marketOf, momentOf, offerNotifications, onFirings } from "./firings.js";
 import { momentUrl, parameter } from "./location.js";
-import { Format, grouped, typedPrice } from "./numbers.js";
+import { Format, decimalsOf, fromUnits, grouped, toUnits, typedPrice } from "./numbers.js";
 import { local, seconds } from "./time.js";
 
 /** @param {string} id */
 const shortId = (id) => element("code", { title: id }, id.slice(0, 8));
+
+/** What the form can watch. @type {Record<string, {subject: string, example: string, unit: string, note: string}>} */
+const WATCHED = {
+  price: { subject: "Market", example: "BTC/USDT.BINANCE", unit: "Price", note: "" },
+  funding_spread: {
+    subject: "Asset", example: "BTC", unit: "Percent for 8 hours",
+    note: "The widest difference between two exchanges, among the asset's recorded perpetuals.",
+  },
+  basis_bps: { subject: "Contract", example: "BTC/USDT:USDT.BINANCE", unit: "Basis points", note: "The mark price against the index price." },
+};
 
 const typedTicker = () => field("alert-ticker").value.trim().toUpperCase();
 let following = new AbortController();
@@ -19,24 +29,27 @@ let events;
 /** @param {Session} session */
 export function show({ roles }) {
   field("alert-ticker").value = parameter("ticker");
-  if (roles.includes("subscribe")) {
-    field("alert-ticker").onchange = followPrice;
-    followPrice();
-  }
+  if (Object.hasOwn(WATCHED, parameter("on"))) field("alert-on").value = parameter("on");
+  field("alert-on").onchange = field("alert-ticker").onchange = () => describeForm(roles.includes("subscribe"));
+  describeForm(roles.includes("subscribe"));
   offerNotifications();
   onFirings((recent) => {
     firings = recent;
     drawFirings();
   });
   onSubmit("alert", async () => {
-    const price = typedPrice(field("alert-price").value);
+    const price = typedLevel();
     field("create").disabled = true;
-    await send("POST", "triggers", {
+    const answer = await send("POST", "triggers", {
+      on: field("alert-on").value,
       ticker: typedTicker(),
       price,
       direction: field("alert-direction").value,
       one_shot: field("alert-repeat").value === "once",
     }).finally(() => (field("create").disabled = false));
+    const { warning } = await answer.json();
+    byId("alert-warning").textContent = `The alert is active, but ${warning}.`;
+    byId("alert-warning").hidden = !warning;
     field("alert-price").value = "";
     await refresh();
   });
@@ -48,9 +61,28 @@ export function show({ roles }) {
   });
 }
 
+/** @param {boolean} maySubscribe */
+function describeForm(maySubscribe) {
+  const { subject, example, unit, note } = WATCHED[field("alert-on").value];
+  byId("alert-subject").textContent = subject;
+  byId("alert-unit").textContent = unit;
+  byId("alert-now").textContent = note;
+  field("alert-ticker").placeholder = example;
+  following.abort();
+  if (maySubscribe && field("alert-on").value === "price") followPrice();
+}
+
+/** Returns the level as the API takes it. A basis may be negative, and a spread is typed in percent. */
+function typedLevel() {
+  const typed = field("alert-price").value.trim();
+  const watched = field("alert-on").value;
+  if (watched === "basis_bps" && typed.startsWith("-")) return `-${typedPrice(typed.slice(1))}`;
+  const level = typedPrice(typed);
+  return watched === "funding_spread" ? fromUnits(toUnits(level, decimalsOf(level)), decimalsOf(level) + 2) : level;
+}
+
 /** Shows the last price of the form's market. */
 function followPrice() {
-  following.abort();
   following = new AbortController();
   const ticker = typedTicker();
   const format = new Format();
@@ -70,7 +102,7 @@ function followPrice() {
 }
 
 async function refresh() {
-  fillTable("trigger-list", (await get("triggers")).map(triggerRow), "No trigger is active. Create a price alert above.");
+  fillTable("trigger-list", (await get("triggers")).map(triggerRow), "No trigger is active. Create an alert above.");
 }
 
 /** @param {Trigger} trigger */
