@@ -102,13 +102,19 @@ def asset_snippets(query: AssetQuery, times: range) -> Snippets:
     return Snippets(python, sql, _across_command([query.asset], given | {"output": "across.parquet"}))
 
 
-def spread_snippets(template: AssetQuery, at_ns: int) -> Snippets:
+def spread_snippets(template: AssetQuery, when: int | Range) -> Snippets:
     """Return the snippets that rank all assets by their spread of funding."""
     options = _asset_options(template)
-    given = {"at": format_ns(at_ns), **options}
+    if isinstance(when, Range):
+        times = {"start": format_ns(when.start_ns), "end": format_ns(when.end_ns)}
+        flags = times
+    else:
+        times = {"at": format_ns(when)}
+        flags = {"end": format_ns(when)}
+    given = {**times, **options}
     arguments = {name: json.dumps(value, ensure_ascii=False) for name, value in given.items()}
     python = _python_snippet("spreads", "funding_spreads", "", arguments, shown="spreads.to_df()")
-    return Snippets(python, None, _across_command([], {"end": format_ns(at_ns), **options}))
+    return Snippets(python, None, _across_command([], {**flags, **options}))
 
 
 def _asset_options(query: AssetQuery) -> dict[str, object]:

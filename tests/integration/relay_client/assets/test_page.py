@@ -28,8 +28,8 @@ def page(window):
         yield opened
 
 
-def test_the_overview_leads_to_an_asset_whose_total_says_what_is_missing(page):
-    page.goto("/assets?end=2024-03-01T23:42Z")
+def test_the_ranking_leads_to_an_asset_whose_total_says_what_is_missing(page):
+    page.goto("/assets?view=spreads&end=2024-03-01T23:42Z")
     first = page.locator("#asset-table tbody tr").first
     expect(first).to_contain_text("PEPEat least 0.0500%")
     first.get_by_role("link").click()
@@ -44,9 +44,9 @@ def test_the_overview_leads_to_an_asset_whose_total_says_what_is_missing(page):
     expect(page.locator("#asset-code")).to_contain_text('exclude=["PEPE/USDT:USDT.OKX"]')
 
 
-def test_long_notes_wrap_and_leave_the_overview_in_its_frame(page):
+def test_long_notes_wrap_and_leave_the_ranking_in_its_frame(page):
     page.set_viewport_size({"width": 1440, "height": 900})
-    page.goto("/assets?end=2024-03-01T23:42Z")
+    page.goto("/assets?view=spreads&end=2024-03-01T23:42Z")
     note = page.locator('#asset-table [data-title="Notes"] span').first
     expect(note).to_contain_text("missing: OKX")
     note.evaluate("note => note.append(' · missing: OKX PEPE/USDT:USDT'.repeat(20))")
@@ -61,7 +61,7 @@ def test_the_charts_mark_missing_time_and_listings_and_fit_a_phone(page):
     page.goto(f"/assets?asset=pepe&end={HOUR['end']}&last=58m&every=1m")
     changes = until(page, lambda: of_charts("changes"), "the charts")
     assert changes == [{"time": at(20) // S, "text": "BITGET added"}, {"time": at(40) // S, "text": "KUCOIN removed"}]
-    assert of_charts("panes[3].missing.data().map(one => one.time)") == [at(one) // S for one in (10, 11, 12)]
+    assert of_charts("panes[4].missing.data().map(one => one.time)") == [at(one) // S for one in (10, 11, 12)]
     assert page.evaluate("document.documentElement.scrollWidth") == 390
 
 

@@ -175,6 +175,8 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         within: _Within = None,
         *,
         grades: Annotated[bool, Query(description="Also tell the grades, which takes longer")] = False,
+        offset: Annotated[int, Query(ge=0, description="Skip so many series")] = 0,
+        limit: Annotated[int, Query(ge=1, le=_SERIES_MAX, description="The most series to list")] = _SERIES_MAX,
     ) -> Calendar:
         """What is stored, with the completeness of each day up to `last_day` (today), and of each part of `within`."""
         caller = require_access(Role.READ)
@@ -212,7 +214,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
             count=len(found),
             rows=sum(one.rows for one in found),
             size_bytes=sum(one.size_bytes for one in found),
-            series=await asyncio.to_thread(list, map(describe, found[:_SERIES_MAX])),
+            series=await asyncio.to_thread(list, map(describe, found[offset : offset + limit])),
         )
 
     @router.get("/spans", response_model_exclude_unset=True)

@@ -19,7 +19,8 @@ export async function send(method, path, body) {
  *   ticks: {rows: Tick[]}, events: UserEvent[], inventory: Inventory, recordings: Recording[], spans: Spans,
  *   records: {missing: TimeRange[], rows: ContractRow[]}, fetches: PendingFetch[], "system-history": SystemPoint[],
  *   moment: Moment, code: Snippets, "book-code": Snippets, verdicts: {days: DayVerdict[], differences: Difference[]},
- *   across: {rows: AssetRow[], notices: string[]}, "funding-spreads": {rows: FundingSpread[]},
+ *   across: {rows: AssetRow[], notices: string[]}, "funding-spreads": {rows: FundingSpread[], warning: string},
+ *   overview: {rows: MarketRow[], warning: string},
  *   "across-code": Snippets, "funding-spreads-code": Snippets, "depth-map": DepthColumn[],
  *   simulated: {stored: boolean, live: boolean},
  *   "book-samples": {rows: Record<string, string | boolean | null>[]}}} Answers

@@ -12,6 +12,7 @@ export function show({ roles }) {
   field("data-tickers").value = parameter("tickers");
   onSubmit("data-filter", async () => {
     remember({ tickers: field("data-tickers").value.trim(), within: "", day: "" });
+    calendar.pager.offset = 0;
     await calendar.draw();
   });
   showRange(roles.includes("submit"), () => calendar.draw());

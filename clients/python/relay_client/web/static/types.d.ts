@@ -101,13 +101,22 @@ interface Reading { time: number; text: string; lasts: number }
 interface Inbox { openedAt: number; seen: string[] | null; unread: number; shown: Firing[] }
 interface Run { state: Coverage; from: number; to: number }
 
-type AssetValue = "price" | "spread_bps" | "basis_bps" | "funding_rate" | "open_interest" | "volume" | "long_liquidations" | "short_liquidations";
+type AssetValue =
+  | "price" | "spread_bps" | "basis_bps" | "funding_rate" | "settled_funding_rate" | "funding_paid" | "open_interest" | "volume"
+  | "long_liquidations" | "short_liquidations" | "shown_rate" | "paid_sum";
+/** The page adds `shown_rate`, `paid_sum` and `unpaid_steps`. */
 type AssetRow = Record<AssetValue, number | null> & {
   time: string; asset: string; ticker: string; exchange: string; quote: string;
-  basis_against: string | null; is_diverged: boolean; is_sample: boolean; missing: string[];
+  basis_against: string | null; is_diverged: boolean; is_sample: boolean; missing: string[]; evidence: string; unpaid_steps: number;
+};
+type MarketValue =
+  | "price" | "price_change_24h" | "quote_volume_24h" | "open_interest_value" | "basis_bps" | "funding_rate" | "funding_paid_7d" | "funding_paid_30d";
+type MarketRow = Record<MarketValue, number | null> & {
+  time: string; asset: string; ticker: string; exchange: string; market_type: string; quote: string;
+  is_diverged: boolean; missing: string[]; evidence: string;
 };
 type FundingSpread = Record<"spread" | "partial_spread" | "highest_rate" | "lowest_rate", number | null> & {
   time: string; asset: string; markets: number; highest_ticker: string | null; lowest_ticker: string | null;
-  absent: string[]; diverged: string[]; left_out: string[];
+  absent: string[]; diverged: string[]; left_out: string[]; by_name: string[]; paid_spread?: number | null;
 };
 type DepthColumn = { amounts: number[] | null; trades: { price: number; amount: number; bought: number } | null };

@@ -1,23 +1,22 @@
-// Price, funding, basis, stacked open interest and liquidations of an asset's markets, on one time axis.
+// Price, funding rate, funding paid, basis, stacked open interest and liquidations of an asset's markets, on one time axis.
 import { byId } from "../dom.js";
 import { withPreferences } from "../location.js";
 import { color, stamp, themeOptions } from "../markets/chart.js";
 import { local, seconds } from "../time.js";
 import * as library from "../vendor/lightweight-charts.js";
-import { coins, points, price, rate } from "./formats.js";
+import { exchangeColor } from "./colors.js";
+import { coins, DOLLARS, exchangeOf, paid, points, price, rate } from "./formats.js";
 
-const COLORS = [
-  "#3b82f6", "#f59e0b", "#10b981", "#a855f7", "#06b6d4", "#ec4899", "#84cc16", "#f97316",
-  "#6366f1", "#a8a29e", "#0f766e", "#a16207", "#be123c", "#64748b", "#c4a1f5", "#4d7c0f",
-];
 const UNLABELLED = { lastValueVisible: false, priceLineVisible: false, crosshairMarkerVisible: false };
-const DOLLARS = ["USDT", "USD", "USDC", "FDUSD"];
+/** Fetched prices come from bars of an hour, so a line joins them over the steps between. */
+const BAR_SECONDS = 3600;
 
 /** @typedef {{name: AssetValue, title: string, text: (value: number) => string, step: number, height: number}} Kind */
 /** @type {Kind[]} */
 const KINDS = [
   { name: "price", title: "Price of one coin", text: price, step: 0, height: 4 },
-  { name: "funding_rate", title: "Funding rate", text: rate, step: 1e-6, height: 4 },
+  { name: "shown_rate", title: "Funding rate: announced, or else last settled", text: rate, step: 1e-6, height: 4 },
+  { name: "paid_sum", title: "Funding paid, summed", text: paid, step: 1e-5, height: 3 },
   { name: "basis_bps", title: "Basis against spot or index", text: points, step: 0.01, height: 3 },
   { name: "open_interest", title: "Open interest in coins, stacked", text: coins, step: 0.001, height: 4 },
   { name: "long_liquidations", title: "Liquidations: shorts ↑ longs ↓", text: coins, step: 0.001, height: 2 },
@@ -58,8 +57,9 @@ export class AssetCharts {
       const time = seconds(row.time);
       this.#rows.set(time, (this.#rows.get(time) ?? new Map()).set(row.ticker, row));
     }
-    // Contracts are in most charts, so they get the most distinct colors.
-    this.#tickers = [...new Set(rows.map((row) => row.ticker))].sort((one, other) => Number(other.includes(":")) - Number(one.includes(":")));
+    // The usual contract of an exchange is in most charts, so it gets the exchange's own color.
+    const weight = (/** @type {string} */ ticker) => Number(ticker.includes(":")) + Number(ticker.includes(":USDT."));
+    this.#tickers = [...new Set(rows.map((row) => row.ticker))].sort().sort((one, other) => weight(other) - weight(one));
     this.#draw();
     if (count !== this.#rows.size) this.api.timeScale().fitContent();
     this.#select(this.#selected);
@@ -67,7 +67,8 @@ export class AssetCharts {
 
   /** @param {string} ticker */
   colorOf(ticker) {
-    return COLORS[this.#tickers.indexOf(ticker) % COLORS.length];
+    const exchange = exchangeOf(ticker);
+    return exchangeColor(exchange, this.#tickers.filter((one) => exchangeOf(one) === exchange).indexOf(ticker));
   }
 
   /** @param {number | undefined} time */
@@ -108,12 +109,11 @@ export class AssetCharts {
     const shown = quotes.some((quote) => DOLLARS.includes(quote)) ? DOLLARS : quotes.slice(0, 1);
     for (const ticker of this.#tickers) {
       // Prices in another currency need another axis, so only the table has them.
-      const values = times.map(([, rows]) => rows.get(ticker)).map((row) => (row && (name !== "price" || shown.includes(row.quote)) ? row[name] : null));
-      // The library joins the points on both sides of missing time, in the color of the first.
-      const data = values.flatMap((value, at) => (value === null ? [] : { time: stamp(times[at][0]), value, ...(values[at + 1] === null && { color: "transparent" }) }));
+      const own = times.flatMap(([, rows]) => rows.get(ticker) ?? []).filter((row) => name !== "price" || shown.includes(row.quote));
+      const data = lineOf(own, name);
       if (!data.length) continue;
       const minMove = step || Number(`1e${Math.max(-14, Math.min(0, Math.floor(Math.log10(data[0].value || 1)) - 5))}`);
-      this.#add(library.LineSeries, pane, { color: this.colorOf(ticker), lineWidth: name === "funding_rate" ? 2 : 1 }, minMove).setData(data);
+      this.#add(library.LineSeries, pane, { color: this.colorOf(ticker), lineWidth: name === "paid_sum" ? 2 : 1 }, minMove).setData(data);
     }
   }
 
@@ -144,16 +144,36 @@ export class AssetCharts {
   }
 }
 
+/** Returns one market's points. The library joins them over missing time too, in the color of the first. @param {AssetRow[]} rows @param {AssetValue} name */
+function lineOf(rows, name) {
+  /** @type {{time: library.UTCTimestamp, value: number, color?: string}[]} */
+  const data = [];
+  for (const row of rows) {
+    const time = stamp(seconds(row.time));
+    const value = name === "paid_sum" && row.funding_paid === null ? null : row[name];
+    const last = data.at(-1);
+    const isBetweenBars = last && (name === "price" || name === "basis_bps") && time - last.time < BAR_SECONDS && !lacks([row], name);
+    if (value !== null) data.push({ time, value });
+    else if (last && !isBetweenBars) last.color = "transparent";
+  }
+  return data;
+}
+
 /** @param {AssetRow[]} rows @param {AssetValue} name */
 const sum = (rows, name) => rows.reduce((total, row) => total + (row[name] ?? 0), 0);
 
 /** @param {AssetRow} row */
 const offersInterest = (row) => row.open_interest !== null || row.missing.includes("open_interest");
 
+/** Returns whether something is missing that gives a price. @param {AssetRow} row */
+export const lacksFeed = (row) => ["mid", "funding_rate", "volume"].some((name) => row.missing.includes(name));
+
 /** @param {AssetRow[]} rows @param {AssetValue} name */
 function lacks(rows, name) {
-  if (name === "price") return rows.some((row) => row.price === null);
-  if (name === "basis_bps") return rows.some((row) => row.basis_against && row.basis_bps === null);
+  if (name === "price") return rows.some((row) => row.price === null && lacksFeed(row));
+  if (name === "basis_bps") return rows.some((row) => row.basis_against && row.basis_bps === null && (lacksFeed(row) || row.funding_rate !== null));
+  if (name === "shown_rate") return rows.some((row) => row.missing.includes("funding_rate") || (row.shown_rate === null && row.missing.includes("settled_funding_rate")));
+  if (name === "paid_sum") return rows.some((row) => row.missing.includes("funding_paid"));
   return rows.some((row) => row.missing.includes(name));
 }
 

@@ -2,6 +2,19 @@
 
 const SIGNIFICANT = new Intl.NumberFormat("en-US", { minimumSignificantDigits: 6, maximumSignificantDigits: 6 });
 const COMPACT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 4 });
+const DOLLAR = new Intl.NumberFormat("en-US", { notation: "compact", minimumSignificantDigits: 3, maximumSignificantDigits: 3 });
+
+/** The currencies that the page adds up as dollars, and draws on one axis. */
+export const DOLLARS = ["USDT", "USD", "USDC", "FDUSD"];
+
+/** Returns "$1.23B". @param {number} value */
+export const dollars = (value) => `$${DOLLAR.format(value)}`;
+
+/** Returns "+1.25%". @param {number} value */
+export const change = (value) => `${value > 0 ? "+" : ""}${(value * 100).toFixed(2)}%`;
+
+/** A sum of rates needs fewer decimals than one rate. @param {number} value */
+export const paid = (value) => `${(value * 100).toFixed(3)}%`;
 
 /** @param {number} value */
 export const price = (value) => SIGNIFICANT.format(value);
@@ -20,3 +33,6 @@ export const rate = (value) => `${(value * 100).toFixed(Math.abs(value) < 0.01 ?
 
 /** Returns "BYBIT 1000PEPE/USDT:USDT", since the exchange tells most markets of one asset apart. @param {string} ticker */
 export const marketName = (ticker) => ticker.replace(/^(.*)\.(\w+)$/, "$2 $1");
+
+/** @param {string} ticker */
+export const exchangeOf = (ticker) => ticker.slice(ticker.lastIndexOf(".") + 1);

@@ -4,6 +4,7 @@ import { attempt, byId, element, fillFigures, fillTable, patch } from "../dom.js
 import { choiceOf, nameOf, seriesUrl, STATES } from "../kinds.js";
 import { parameter, remember, urlWith } from "../location.js";
 import { bytes, whole } from "../numbers.js";
+import { Pager } from "../pager.js";
 import { dayOf, iso, now, rangeOf, seconds, shifted } from "../time.js";
 import { Verdicts } from "./verdicts.js";
 
@@ -14,6 +15,7 @@ const FIRST_CELL = 2;
 const LIVE_SECONDS = 300;
 /** Grading costs the server more than the rest, so a poll keeps the last grades for this long. */
 const GRADES_SECONDS = 300;
+const PAGE_SERIES = 100;
 const PERIODS = { "1s": 1, "5s": 5, "15s": 15 };
 const HELP = "Arrow keys move, Enter opens a cell, Escape goes back.";
 const HOURS_HELP = "Click an hour to see the market at that time. Shift-click or Space selects it.";
@@ -28,6 +30,7 @@ export class Calendar {
   /** By series and column. @type {Map<string, CellGrades>} */
   #grades = new Map();
   #gradedAt = -Infinity;
+  pager = new Pager("inventory", PAGE_SERIES, () => attempt("inventory", () => this.draw()));
 
   /** @param {(series: StoredSeries, start: number, end: number) => void} onChoose */
   constructor(onChoose) {
@@ -46,6 +49,7 @@ export class Calendar {
     return this.draw(now() - this.#gradedAt >= GRADES_SECONDS);
   }
 
+  /** @returns {Promise<void>} */
   async draw(withGrades = true) {
     const text = parameter("tickers").toUpperCase();
     const tickers = text.includes("*") ? text : `*${text}${text && "*"}`;
@@ -54,8 +58,11 @@ export class Calendar {
     const request = ++this.#requests;
     // If a poll overtakes this request, it must ask for the grades instead.
     if (withGrades) this.#gradedAt = -Infinity;
-    const calendar = await get("inventory", { tickers, within, days: "1", ...(withGrades && { grades: "true" }) });
+    const page = { offset: `${this.pager.offset}`, limit: `${PAGE_SERIES}` };
+    const calendar = await get("inventory", { tickers, within, days: "1", ...page, ...(withGrades && { grades: "true" }) });
     if (request !== this.#requests) return;
+    this.pager.setCount(calendar.count);
+    if (page.offset !== `${this.pager.offset}`) return this.draw();
     if (withGrades) this.#keepGrades(calendar.series, calendar.columns);
     await attempt("verdicts", () => this.#verdicts.read(tickers, calendar.within));
     if (request !== this.#requests) return;
@@ -68,7 +75,6 @@ export class Calendar {
     byId("calendar").style.setProperty("--narrow-columns", `${Math.min(hasHours ? 12 : 16, calendar.columns.length)}`);
     byId("calendar-help").textContent = hasHours ? HOURS_HELP : HELP;
     const rows = calendar.series.map((series) => this.#row(series, calendar.columns));
-    if (calendar.count > rows.length) rows.push([`Filter to see ${whole(calendar.count - rows.length)} more`]);
     const hadFocus = byId("inventory").contains(document.activeElement);
     // Rows that have not changed are kept only if they equal the new ones, which have no tab stop yet.
     byId("inventory").querySelector('[tabindex="0"]')?.setAttribute("tabindex", "-1");

@@ -1,22 +1,23 @@
 // The running and waiting fetches, each with a button that cancels it.
 import { get, send } from "../api.js";
-import { attempt, byId, element, fillTable, poll } from "../dom.js";
+import { attempt, byId, element, poll } from "../dom.js";
 import { choiceOf, nameOf } from "../kinds.js";
 import { whole } from "../numbers.js";
+import { PagedTable } from "../pager.js";
 
-const SHOWN_MAX = 50;
 const PURPOSES = { request: "request", repair: "repair", update: "update", backfill: "back-fill" };
 
+/** @type {PagedTable<PendingFetch>} */
+let table;
+
 export function showFetches() {
+  table = new PagedTable("fetch-list", fetchRow, "Nothing is being fetched.");
   byId("fetches").hidden = false;
   poll("fetches", 5, draw);
 }
 
 async function draw() {
-  const fetches = await get("fetches");
-  fillTable("fetch-list", fetches.slice(0, SHOWN_MAX).map(fetchRow), "Nothing is being fetched.");
-  byId("fetches-more").hidden = fetches.length <= SHOWN_MAX;
-  byId("fetches-more").textContent = `${whole(fetches.length - SHOWN_MAX)} more are not shown.`;
+  table.show(await get("fetches"));
 }
 
 /** @param {PendingFetch} one */

@@ -1,10 +1,18 @@
 // The standing recordings, what they miss, and the form that adds one.
 import { get, send } from "../api.js";
-import { attempt, byId, element, field, fillTable, onSubmit, poll, toned } from "../dom.js";
+import { attempt, byId, element, field, onSubmit, poll, toned } from "../dom.js";
 import { choiceOf, edgesOf, isBars, nameOf, options, stateOf } from "../kinds.js";
 import { periodName, whole } from "../numbers.js";
+import { PagedTable } from "../pager.js";
+
+/** @type {PagedTable<Recording>} */
+let recordingTable;
+/** @type {PagedTable<Hole>} */
+let holeTable;
 
 export function showRecordings() {
+  recordingTable = new PagedTable("recording-list", recordingRow, "Nothing is recorded without a subscriber.");
+  holeTable = new PagedTable("hole-list", holeRow, "");
   byId("recordings").hidden = false;
   field("record-kind").append(...options());
   onSubmit("record", async () => {
@@ -18,10 +26,10 @@ export function showRecordings() {
 
 async function draw() {
   const recordings = await get("recordings");
-  fillTable("recording-list", recordings.map(recordingRow), "Nothing is recorded without a subscriber.");
+  recordingTable.show(recordings);
   const holes = recordings.flatMap((recording) => recording.holes);
   byId("holes").hidden = !holes.length;
-  fillTable("hole-list", holes.map(holeRow), "");
+  holeTable.show(holes);
 }
 
 /** @param {Recording} recording */
