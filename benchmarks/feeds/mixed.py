@@ -1,7 +1,8 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
 ``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``cost``, ``peers``, ``bytes``, ``exchange``,
-``exchanges``, ``live`` and ``latency``, and ``MIXED_WORKS`` among ``quotes``, ``books``, ``trades`` and ``mix``.
+``exchanges``, ``live``, ``latency`` and ``lanes``, and ``MIXED_WORKS`` among
+``quotes``, ``books``, ``trades`` and ``mix``.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import pyarrow.parquet as pq
 from benchmarks.feeds.book_exchange import RECORDING
 from benchmarks.feeds.book_peers import install_peers
 from benchmarks.feeds.books import measure_live
+from benchmarks.feeds.mixed_lanes import measure_lanes
 from benchmarks.feeds.mixed_latency import measure_latency
 from benchmarks.feeds.mixed_peers import compressing_us, cryptofeed_cost
 from benchmarks.feeds.real_mix import STREAMS, real_mix
@@ -35,7 +37,7 @@ from benchmarks.report import Report
 __all__ = ["run"]
 
 _RELEASE = "96f25baf"
-_PARTS = "current raw release cost peers bytes exchange exchanges live latency"
+_PARTS = "current raw release cost peers bytes exchange exchanges live latency lanes"
 _COMPARED_PARTS = {"release", "cost", "exchange", "latency"}
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
@@ -175,6 +177,8 @@ def run(*, quick: bool) -> Report:
         _many_feeds(report, parts, release, quick=quick)
         if "latency" in parts:
             measure_latency(report, release, seconds=3 if quick else 60)
+    if "lanes" in parts:
+        measure_lanes(report, markets, quick=quick)
     return report
 
 

@@ -11,8 +11,9 @@ import msgspec
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
+from ingestors.exchanges.message_layout import MessageLayout
 from ingestors.exchanges.trade_parsing import UNREADABLE
-from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.connections.commands import LiveProtocol, positions_of
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, LiveLimits
 from relay.config.corrections import Correction, corrections_of
 from relay.model.books.evidence import BookEvidence
@@ -62,7 +63,7 @@ def corrected_url(corrections: Sequence[Correction], url: str, on_match: _OnMatc
 
 
 def corrected_side(side: LiveSide, corrections: Sequence[Correction], on_match: _OnMatch = lambda _: None) -> LiveSide:
-    """Return a live side with its channels and fields corrected. The accelerator then parses none of its messages.
+    """Return a live side with its channels and fields corrected. It keeps its lanes only if keys are renamed.
 
     Args:
         on_match: called with a correction whenever it has changed a request or a message.
@@ -81,7 +82,16 @@ def corrected_side(side: LiveSide, corrections: Sequence[Correction], on_match: 
             return _UncheckedBooks(side.make_protocol(), corrections, on_match, is_fetched=ordering.fetch is not None)
         return _CorrectedProtocol(side.make_protocol(), corrections, on_match)
 
-    return side._replace(make_protocol=make_protocol, ordering=ordering, dialect="")
+    return side._replace(make_protocol=make_protocol, ordering=ordering, dialect=_layout(side, corrections) or "")
+
+
+def _layout(side: LiveSide, corrections: Sequence[Correction]) -> MessageLayout | None:
+    """Return the layout of a declared side's corrected messages, if there is one."""
+    changes = [one for one in corrections if one.subject != "address"]
+    if isinstance(side.dialect, str) or any(one.subject != "field" or one.removes_field for one in changes):
+        return None
+    moves = {_path(one.old): _path(one.new) for one in changes}
+    return side.dialect.renamed(moves) if len(moves) == len(changes) else None
 
 
 class _Renaming:
@@ -108,6 +118,7 @@ class _CorrectedProtocol:
 
     def __init__(self, protocol: LiveProtocol, corrections: Sequence[Correction], on_match: _OnMatch) -> None:
         self._protocol = protocol
+        self.positions = positions_of(protocol)
         self._on_match = on_match
         self._channels = {one.old: one for one in corrections if one.subject == "channel"}
         self._requested: set[str] = set()

@@ -14,6 +14,7 @@ from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
 from ingestors.engine.values import Listing
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import Dialect, HostClient
+from ingestors.exchanges.message_layout import MessageLayout
 from ingestors.exchanges.past.port import PastSource
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.port import ExchangeAdapter
@@ -215,7 +216,7 @@ class LiveSide(NamedTuple):
         feed: names the exchange's channel on the status page.
         advice: extra advice for the user if the host blocks this location.
         sends_changes_only: a new subscription gets no present state, so a quiet market sends nothing at all.
-        dialect: the accelerator's parser for these messages, if it has one.
+        dialect: the name of the accelerator's parser for these messages, or their layout; empty for no lanes.
         symbol_of: returns a market's symbol in the socket's messages, for the accelerator's parser.
         is_sequenced: all messages of a connection share one sequence, so one market's cannot be read separately.
     """
@@ -227,12 +228,12 @@ class LiveSide(NamedTuple):
     headers: Mapping[str, str] | None = None
     advice: str = ""
     sends_changes_only: bool = False
-    dialect: str = ""
+    dialect: str | MessageLayout = ""
     symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
     is_sequenced: bool = False
 
     @property
-    def native_parser(self) -> tuple[str, Callable[[Listing], str]]:
+    def native_parser(self) -> tuple[str | MessageLayout, Callable[[Listing], str]]:
         """The accelerator's ``dialect`` and ``symbol_of``: the ordering's if it declares them, else this object's."""
         has_alias = isinstance(self.ordering, ConsecutiveIds) and self.ordering.dialect
         owner = cast("ConsecutiveIds", self.ordering) if has_alias else self

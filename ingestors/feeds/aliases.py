@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 
 from ingestors.engine.values import Listing
 from ingestors.feeds.connections import EventConsumer, LiveConnections, ReachedId
+from ingestors.feeds.engine.lane_share import MessageCounts
 from ingestors.feeds.lanes import Lane
 
 __all__ = ["AliasedConnections"]
@@ -24,6 +25,10 @@ class AliasedConnections:
         self._assignments: dict[str, tuple[str, int]] = {}
         """By ticker, its native symbol and the index of its group."""
         self._taken: set[tuple[str, int]] = set()
+
+    @property
+    def message_counts(self) -> MessageCounts:
+        return self._groups[0].message_counts
 
     def lane_of(self, listing: Listing) -> Lane | None:
         return self._assign_group(listing).lane_of(listing)

@@ -32,6 +32,7 @@ from ingestors.feeds.engine.connections.commands import (
 from ingestors.feeds.engine.connections.delayed_reads import DelayedReads, WaitingRead
 from ingestors.feeds.engine.connections.plan import ConnectionPlan
 from ingestors.feeds.engine.connections.read_batches import BATCH_NS, ReadBatches, TimedRead
+from ingestors.feeds.engine.lane_share import MessageCounts
 from ingestors.feeds.engine.values import (
     BadMessage,
     BookChange,
@@ -134,6 +135,7 @@ class LiveConnections:
         self._plan = ConnectionPlan(make_protocol, rules=rules or PlanRules(), jitter=jitter, address=self._address)
         self._prefix = f"live.{exchange.lower()}"
         self._messages_name = f"{self._prefix}.messages"
+        self._native_name = f"{self._prefix}.messages.native"
         self._sockets: dict[int, LiveSocket] = {}
         self._opening: dict[int, asyncio.Task[None]] = {}
         self._proxy_url = proxy_url
@@ -157,6 +159,12 @@ class LiveConnections:
         self._to_poll: dict[str, PollLatest] = {}
         self._timer_task: asyncio.Task[None] | None = None
         self._polling: asyncio.Task[None] | None = None
+
+    @property
+    def message_counts(self) -> MessageCounts:
+        """The messages of all of the exchange's kinds and segments."""
+        counters = self._counters
+        return MessageCounts(self._exchange, counters.get(self._messages_name), counters.get(self._native_name))
 
     def lane_of(self, listing: Listing) -> Lane | None:
         """Return the lane of a market that is about to be added, if the accelerator reads these messages."""
@@ -330,12 +338,16 @@ class LiveConnections:
             now_ns = self._clock.monotonic_ns()
             is_prompt = plan.on_read(number, read_ns)
             current_from_ns = plan.on_alive(number, received_ns, now_ns)
-            shared = SocketRead(received_ns, self._clock.wall_ns(), now_ns, number, current_from_ns, is_prompt)
+            wall_ns = self._clock.wall_ns()
+            shared = SocketRead(
+                received_ns, wall_ns, now_ns, number, current_from_ns, is_prompt, plan.positions(number)
+            )
             taken, newest, received_ns, rest = self.lanes.publish_batch(remaining, shared)
             if taken:
                 self._watch.has_data = True
                 self._backlog.refund_processing_budget(taken)
                 self._counters.add(self._messages_name, taken)
+                self._counters.add(self._native_name, taken)
                 plan.on_taken(number, *newest, now_ns)
                 plan.on_batch(number, taken, received_ns)
             if not rest:
@@ -406,11 +418,13 @@ class LiveConnections:
         now_ns = self._clock.monotonic_ns()
         current_from_ns = self._plan.on_alive(number, received_ns, now_ns)
         source = ANY_CONNECTION if self._plan.is_valid_for_successors(number) else number
-        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, source, current_from_ns, is_prompt)
+        positions = self._plan.positions(number)
+        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, source, current_from_ns, is_prompt, positions)
         end, time_ns = self.lanes.publish(messages, start, read)
         if end > start:
             self._watch.has_data = True
             self._backlog.refund_processing_budget(end - start)
+            self._counters.add(self._native_name, end - start)
             self._plan.on_taken(number, time_ns, received_ns, now_ns)
         return end
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, cast
 
 from ingestors.clock import Clock
@@ -129,6 +130,7 @@ def open_live_service(
         ended_epoch=spill.claim(epoch),
         rules=GapFillRules(hold_ns=settings.gap_wait_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
         clock=clock,
+        has_lanes=settings.native_ticks and find_spec("relay_accel") is not None,
     )
     return live
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import structlog
 
 from ingestors.engine.values import Listing
+from ingestors.exchanges.message_layout import MessageLayout
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.feeds.engine.connections.read_batches import TimedRead
 from relay.observability import Counters
@@ -50,6 +51,7 @@ class SocketRead(NamedTuple):
         now_ns: by the monotonic clock.
         current_from_ns: see :meth:`~ingestors.feeds.engine.freshness.ConnectionFreshness.current_from_ns`.
         is_prompt: the messages were read on time.
+        positions: see :func:`~ingestors.feeds.engine.connections.commands.positions_of`.
     """
 
     received_ns: int
@@ -58,6 +60,7 @@ class SocketRead(NamedTuple):
     connection: int = 0
     current_from_ns: int = 0
     is_prompt: bool = False
+    positions: dict[str, int] | None = None
 
 
 class BatchProgress(NamedTuple):
@@ -97,10 +100,17 @@ class ExchangeLanes:
 
     Raises:
         ImportError: the accelerator is not installed.
+        ValueError: it has no such dialect.
     """
 
     def __init__(
-        self, dialect: str, symbol_of: Callable[[Listing], str], *, epoch: int, sink: TickSink, counters: Counters
+        self,
+        dialect: str | MessageLayout,
+        symbol_of: Callable[[Listing], str],
+        *,
+        epoch: int,
+        sink: TickSink,
+        counters: Counters,
     ) -> None:
         from relay_accel._ticks import IngestLanes
 
@@ -132,13 +142,22 @@ class ExchangeLanes:
     def publish_batch(self, reads: Iterator[TimedRead], shared: SocketRead) -> BatchProgress:
         """As :meth:`publish`, for successive reads that differ from ``shared`` only in their times of receipt."""
         take = self._native.take
-        received_ns, published_ns, now_ns, connection, current_from_ns, is_prompt = shared
+        received_ns, published_ns, now_ns, connection, current_from_ns, is_prompt, positions = shared
         to_all = not self._sink.knows_readers
         taken = 0
         newest = 0, received_ns
         for messages, received_ns in reads:
             end, records, time_ns = take(
-                messages, 0, received_ns, published_ns, now_ns, connection, current_from_ns, is_prompt, to_all
+                messages,
+                0,
+                received_ns,
+                published_ns,
+                now_ns,
+                connection,
+                current_from_ns,
+                is_prompt,
+                positions,
+                to_all,
             )
             if records:
                 self._publish_records(records)

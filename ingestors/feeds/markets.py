@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+
+import structlog
 
 from ingestors.captures.streams import RawStream
 from ingestors.clock import Clock
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
 
 __all__ = ["open_live"]
 
+_LOG = structlog.get_logger(__name__)
 _BOOK_FRAME_FACTOR = 8
 """A book's message over the limit is still received up to this multiple of it, so that only its own book fails."""
 
@@ -100,7 +102,6 @@ def open_live(
     corrections = corrections_of_side(settings.corrections, name, segment, kind, parts)
     on_match = _match_counting(settings.corrections, counters)
     parts = corrected_side(parts, corrections, on_match)
-    lanes = None
     ids = parts.ordering if isinstance(parts.ordering, ConsecutiveIds) else None
     local = parts.ordering if isinstance(parts.ordering, LocalNumbers) else None
     if kind not in KINDS or (ids is None and local is None) == (kind == TICK.name):
@@ -108,10 +109,7 @@ def open_live(
             f"expected {name} to declare ConsecutiveIds or LocalNumbers for ticks and a sequencer for other "
             f"registered kinds, got {parts.ordering!r:.80} for {kind}"
         )
-    dialect, symbol_of = parts.native_parser
-    if shared is not None and dialect and settings.native_ticks:
-        with suppress(ImportError):
-            lanes = ExchangeLanes(dialect, symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters)
+    lanes = _open_lanes(parts, shared, counters) if shared is not None and settings.native_ticks else None
     is_book = isinstance(parts.ordering, BookSync)
     bounds = SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max)
     make_protocol = parts.make_protocol
@@ -131,6 +129,8 @@ def open_live(
         stream = raw.stream(name, segment, kind, url, is_sequenced=parts.is_sequenced, is_cumulative=is_cumulative)
         parts = parts._replace(ordering=_with_response_recording(parts.ordering, stream))
     rules = rules or PlanRules(tickers_max=tickers_max, tracks_freshness=KINDS[kind].has_state)
+    has_books = kind == BOOK.name
+    rules = replace(rules, has_books=has_books, has_quotes_from_books=is_book and not has_books)
     watch = _open_watch(name, segment, kind, parts)
     connections = LiveConnections(
         name,
@@ -145,7 +145,7 @@ def open_live(
         jitter=jitter,
         deliver=deliver,
         fetch_latest=ids.filler.newest if ids else local.recent if local else None,
-        rules=replace(rules, has_local_numbers=local is not None, has_books=kind == BOOK.name),
+        rules=replace(rules, has_local_numbers=local is not None),
         bounds=bounds,
         headers=parts.headers,
         lanes=lanes,
@@ -164,6 +164,20 @@ def open_live(
     if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
         return replace(market, weight_per_minute=gate.plan.allotted_weight_per_minute)
     return market
+
+
+def _open_lanes(side: LiveSide, shared: FeedDependencies, counters: Counters) -> ExchangeLanes | None:
+    dialect, symbol_of = side.native_parser
+    if not dialect:
+        return None
+    try:
+        return ExchangeLanes(dialect, symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters)
+    except ImportError:
+        return None
+    except ValueError as error:
+        # A plugin may name the parser of an earlier release. Python reads its messages.
+        _LOG.warning("lanes_refused", reason=str(error))
+        return None
 
 
 def _open_watch(name: str, segment: str, kind: str, side: LiveSide) -> ChannelWatch:

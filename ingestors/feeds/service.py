@@ -19,6 +19,7 @@ from ingestors.feeds.attempt import Attempt, LiveProgress
 from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.connections.read_batches import BATCH_NS
+from ingestors.feeds.engine.lane_share import LaneShares
 from ingestors.feeds.engine.resumption import takeover_wait_ns
 from ingestors.feeds.engine.roles import OvertakenRole
 from ingestors.feeds.heartbeats import ConnectionProgress, Heartbeats
@@ -71,6 +72,7 @@ class LiveService:
     Args:
         markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone. A segment is named ``EXCHANGE:segment``.
         ended_epoch: the epoch of an earlier process that is known to have ended.
+        has_lanes: the accelerator is in use, so the status names the exchanges that it does not serve.
     """
 
     def __init__(
@@ -83,11 +85,13 @@ class LiveService:
         rules: GapFillRules,
         clock: Clock,
         ended_epoch: int = 0,
+        has_lanes: bool = False,
     ) -> None:
         self._shared = shared
         self._log = log
         self._markets = markets
         self._ended_epoch = ended_epoch
+        self._has_lanes = has_lanes
         self._clock = clock
         self._builder = FeedBuilder(shared, source_id, rules)
         self._attempts: dict[str, Attempt] = {}
@@ -101,6 +105,7 @@ class LiveService:
         self._witnesses = MuteChannelMonitor(self._feed_of, clock, shared.counters)
         self._subscribed: dict[str, set[bytes]] = {}
         self._ages_ms: dict[str, int] = {}
+        self._lane_shares = LaneShares()
         self._flush_due_ns = 0
         self._pump: asyncio.Task[None] | None = None
 
@@ -118,6 +123,11 @@ class LiveService:
     def changes(self) -> list[work_pb2.ChannelChange]:
         """What the exchanges seem to have changed; safe to read from another thread."""
         return [change for market in self._markets.values() if market.watch for change in market.watch.changes]
+
+    @property
+    def lane_warnings(self) -> list[str]:
+        """About the busy exchanges most of whose messages miss the lanes; safe to read from another thread."""
+        return self._lane_shares.warnings
 
     def tickers(self) -> dict[str, dict[str, Any]]:
         """Return the state and data age of each live ticker; safe to call from another thread."""
@@ -419,6 +429,14 @@ class LiveService:
         self._flush(now_ns)
         self._shared.counters.set("live.tickers", len(self._attempts))
         self._shared.forwarder.turn()
+        if self._lane_shares.is_due(now_ns):
+            self._check_lane_shares(now_ns)
+
+    def _check_lane_shares(self, now_ns: int) -> None:
+        """Without the accelerator, or with ``native_ticks`` off, every message is meant to be parsed in Python."""
+        connections = [own for market in self._markets.values() if (own := market.own_connections) is not None]
+        counts = {one.message_counts for one in connections}
+        self._lane_shares.check(sorted(counts) if self._has_lanes else (), now_ns)
 
     def _pass_on_book_gaps(self) -> None:
         """Have a market's trades checked if its book shows a loss, since local numbers would not show theirs."""

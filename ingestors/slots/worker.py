@@ -195,6 +195,7 @@ class Worker:
         warnings = [self._refusal] if self._refusal else []
         if self._live is not None:
             warnings += [f"{changed_channel(one)} may have changed: {one.reason}" for one in self._live.changes]
+            warnings += self._live.lane_warnings
         for index, correction in enumerate(self._corrections):
             state = "is in use" if self._counters.get(match_counter(index)) else "is set, but has matched nothing yet"
             warnings.append(f"a correction {state}: {correction}")

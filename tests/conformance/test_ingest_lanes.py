@@ -9,11 +9,13 @@ from functools import partial
 
 import pytest
 
-from ingestors.feeds.engine.values import BookChange
+from ingestors.exchanges.definition import BookSync, LocalNumbers
+from ingestors.feeds.engine.values import BookChange, Trades
 from relay.model.contracts import AmountUnit
 from relay.protocol.topics import snapshot_topic
 from relay.protocol.v1 import book_pb2, market_pb2
 from tests.support.feeds import lane_frames
+from tests.support.feeds.declared_frames import DeclaredFrames
 from tests.support.feeds.lane_ingestor import Ingestor
 from tests.support.seeds import seeds
 
@@ -21,6 +23,14 @@ pytest.importorskip("relay_accel._native")
 
 MS = 10**6
 SPOT, PERPETUAL = "BTC/USD.", "BTC/USD:USD."
+DECLARED = {
+    "BITGET": SPOT,
+    "GATE": SPOT,
+    "KUCOIN": SPOT,
+    "BITSTAMP": SPOT,
+    "MEXC": PERPETUAL,
+    "KRAKENFUTURES": PERPETUAL,
+}
 FEEDS = {
     "binance trade": (SPOT + "BINANCE", "tick", {}),
     "binance aggTrade": (PERPETUAL + "BINANCE", "tick", {}),
@@ -39,9 +49,19 @@ FEEDS = {
     "okx book": (SPOT + "OKX", "book", {}),
     "bybit book": (SPOT + "BYBIT", "book", {}),
     "bybit fast book": (PERPETUAL + "BYBIT", "book", {"own": {"book_channel": "fast"}}),
+    **{
+        f"{exchange.lower()} {kind}": (market + exchange, kind, {})
+        for exchange, market in DECLARED.items()
+        for kind in ("tick", "quote", "book")
+    },
+    "gate contracts": (PERPETUAL + "GATE", "tick", {"unit": AmountUnit(Decimal("0.01"))}),
+    "upbit tick": (SPOT + "UPBIT", "tick", {}),
 }
+ALIKE = [f"{exchange.lower()} {kind}" for exchange in DECLARED for kind in ("tick", "book")] + ["upbit tick"]
+ALIKE += ["bitget quote", "gate quote", "kucoin quote"]
+"""Once their messages are parsed, these feeds take the same path as others, so they need fewer combinations."""
 ODD_NUMBERS = ("0", "0.0", "1e-7", "-1", ".5", "5.", "007", "92233720368547758.08", "0." + "0" * 18 + "1", "9" * 13)
-TRADE_TIME = rb'"T":\d*'
+TRADE_TIME = rb"\d{12,}[.e]?\d*"
 NONCE = "0e2d5c0a-8f4b-4a57-9d1e-3c6b7a8f9e01"
 
 
@@ -58,8 +78,14 @@ class Exchange:
         self.late_ns = 0
         self.is_stormy = False
         self.sent = []
+        side = self.ingestor.side
         # A trade with such an id is repeated only with the time of its original.
-        self.has_local_numbers = name == "bybit trades"
+        self.has_local_numbers = isinstance(side.ordering, LocalNumbers)
+        self.has_book = isinstance(side.ordering, BookSync)
+        is_written_by_hand = isinstance(side.dialect, str) or ticker.endswith(("OKX", "BYBIT"))
+        self.frames = None if is_written_by_hand else DeclaredFrames(side.make_protocol().forms)
+        self.unsent = []
+        self.changed_us = 0
 
     def happens(self, share):
         return self.is_stormy and self.chance.random() < share
@@ -67,7 +93,7 @@ class Exchange:
     def decimal(self):
         if self.happens(0.004):
             return self.chance.choice(ODD_NUMBERS)
-        decimals_max = 9 if self.is_stormy and self.kind != "book" else 4
+        decimals_max = 9 if self.is_stormy and not self.has_book else 4
         return f"{self.chance.uniform(1, 9e4):.{self.chance.randint(0, decimals_max)}f}"
 
     def time_us(self):
@@ -76,17 +102,37 @@ class Exchange:
 
     def message(self):
         dialect = self.ingestor.dialect
-        if self.happens(0.004) and not self.has_local_numbers:
-            self.number += self.chance.choice([-2, -1, 1, 3])
+        if self.happens(0.004):
+            self.number += self.chance.choice([1, 3] if self.has_local_numbers else [-2, -1, 1, 3])
         if self.kind == "tick":
-            count = 1 if dialect.startswith(("binance", "coinbase")) else self.chance.randint(1, 3)
-            numbers = range(self.number + 1, self.number + 1 + count)
-            rows = [(number, self.decimal(), self.decimal(), self.chance.choice(["buy", "sell"])) for number in numbers]
-            self.number += count
-            return lane_frames.trades(dialect, rows, self.time_us())
+            return self.trades()
         self.number += 1
-        sides = [[[self.decimal(), self.decimal()]] for _ in "ba"] if self.kind == "quote" else self.changes()
-        return lane_frames.levels(dialect, self.number, *sides, self.time_us())
+        sides = self.next_changes() if self.has_book else [[[self.decimal(), self.decimal()]] for _ in "ba"]
+        self.changed_us = self.time_us()
+        if self.frames:
+            return self.frames.levels(lane_frames.SYMBOL, self.number, sides, self.changed_us * 1000)
+        return lane_frames.levels(dialect, self.number, *sides, self.changed_us)
+
+    def trades(self):
+        dialect = self.ingestor.dialect
+        has_lists = self.frames.has_trade_lists if self.frames else not dialect.startswith(("binance", "coinbase"))
+        count = self.chance.randint(1, 3) if has_lists else 1
+        numbers = range(self.number + 1, self.number + 1 + count)
+        rows = [(number, self.decimal(), self.decimal(), self.chance.choice(["buy", "sell"])) for number in numbers]
+        self.number += count
+        if self.frames:
+            rows = [(*row[:3], row[3] == "buy") for row in rows]
+            return self.frames.trades(lane_frames.SYMBOL, rows, self.time_us() * 1000)
+        return lane_frames.trades(dialect, rows, self.time_us())
+
+    def next_changes(self):
+        if not (self.frames and self.frames.has_single_levels):
+            return self.changes()
+        if not self.unsent:
+            bids, asks = self.changes()
+            single = [[[level], []] for level in bids] + [[[], [level]] for level in asks]
+            self.unsent = sorted(single, key=lambda sides: max(sides)[0][1] == "0")
+        return self.unsent.pop()
 
     def changes(self):
         """The price wanders, and now and then the book is crossed until the next delta."""
@@ -96,9 +142,11 @@ class Exchange:
         found = []
         for sign, side in zip((-1, 1), self.sides, strict=True):
             changes = {price: "0" for price in side if sign * (price - self.middle) <= 0}
-            for _ in range(self.chance.randrange(12)):
+            for _ in range(self.chance.randrange(12 if self.kind == "book" else 3)):
                 changes[self.middle + sign * self.chance.randint(1, 80)] = self.chance.choice(["0.0", self.decimal()])
-            changes[self.middle + sign * (-1 if is_crossed else 1)] = "1"
+            changes[self.middle + sign * (-1 if is_crossed else 1)] = (
+                "1" if self.kind == "book" else self.chance.choice("123456789")
+            )
             side.update(changes)
             found.append([[f"{price / 100:.2f}", amount] for price, amount in changes.items()])
         return found
@@ -111,7 +159,15 @@ class Exchange:
         bids, asks = map(lane_frames.compact, self.whole_book())
         time_ns = self.time_us() * 1000 if listing.ticker.settle else 0
         received_ns = self.ingestor.wall_ns()
-        return BookChange(str(listing.ticker), bids, asks, time_ns, received_ns, True, self.number, limit=30)
+        # Bitstamp has no sequence, and joins by time.
+        sequence = self.changed_us if listing.ticker.exchange == "BITSTAMP" else self.number
+        return BookChange(str(listing.ticker), bids, asks, time_ns, received_ns, True, sequence, limit=30)
+
+    def streamed_snapshot(self):
+        sides = self.whole_book()
+        if self.frames:
+            return self.frames.snapshot(lane_frames.SYMBOL, self.number, sides, self.time_us() * 1000)
+        return lane_frames.levels(self.ingestor.dialect, self.number, *sides, self.time_us(), is_snapshot=True)
 
     async def recent(self, _listing):
         return []
@@ -133,12 +189,9 @@ class Exchange:
     async def step(self):
         ingestor = self.ingestor
         await self.wait(30 * MS)
-        is_streamed = self.kind == "book" and not ingestor.dialect.startswith("binance")
+        is_streamed = self.has_book and ingestor.side.ordering.fetch is None
         if is_streamed and ingestor.feed.status()["state"] == "CONNECTING":
-            whole = lane_frames.levels(
-                ingestor.dialect, self.number, *self.whole_book(), self.time_us(), is_snapshot=True
-            )
-            ingestor.receive(whole)
+            ingestor.receive(self.streamed_snapshot())
         self.sent.append(self.message())
         if self.happens(0.01):
             ingestor.receive(self.damaged(self.sent[-1]))
@@ -164,9 +217,9 @@ class Exchange:
             ingestor.feed.on_subscription(snapshot_topic(f"{ingestor.ticker}|{self.kind}", NONCE).encode(), is_on=True)
 
 
-async def play(name, seed, steps=2_000, **how):
+async def play(name, seed, **how):
     exchange = Exchange(name, seed, **how)
-    for step in range(steps):
+    for step in range(1_200 if name in ALIKE else 2_000):
         exchange.is_stormy = step > 300
         await exchange.trouble()
         await exchange.step()
@@ -183,18 +236,22 @@ def native_share(ingestor):
 @pytest.mark.parametrize("name", FEEDS)
 def test_every_combination_publishes_and_logs_the_same(name, seed):
     expected = asyncio.run(play(name, seed, is_native=False, is_batched=False))
-    others = [(True, True), (True, False), (False, True)] if FEEDS[name][1] == "tick" else [(True, True)]
+    others = (
+        [(True, True), (True, False), (False, True)]
+        if FEEDS[name][1] == "tick" and name not in ALIKE
+        else [(True, True)]
+    )
     for is_native, is_batched in others:
         found = asyncio.run(play(name, seed, is_native=is_native, is_batched=is_batched))
         assert found.published == expected.published
         assert found.logged == expected.logged
         assert found.feed.logged.trade_id == expected.feed.logged.trade_id
-        assert found.feed.output.emitted == expected.feed.output.emitted > 250
+        assert found.feed.output.emitted == expected.feed.output.emitted > 100
         assert (native_share(found) > 0.1) == is_native
 
 
 @pytest.mark.parametrize("seed", seeds(1, new=19))
-@pytest.mark.parametrize("name", FEEDS)
+@pytest.mark.parametrize("name", [name for name in FEEDS if name not in ALIKE])
 def test_a_steady_lane_publishes_and_logs_what_the_engine_would(name, seed):
     expected, found = (asyncio.run(play(name, seed, is_native=one, is_in_use=False)) for one in (False, True))
     assert found.published == expected.published
@@ -203,7 +260,7 @@ def test_a_steady_lane_publishes_and_logs_what_the_engine_would(name, seed):
     assert found.feed.output.emitted == expected.feed.output.emitted
 
 
-@pytest.mark.parametrize("name", ["binance quotes", "okx quotes", "binance book", "okx book"])
+@pytest.mark.parametrize("name", ["binance quotes", "okx quotes", "binance book", "okx book", "gate book"])
 def test_a_steady_lane_is_logged_and_witnessed_without_its_engine(name):
     async def scenario(exchange, ingestor):
         feed = ingestor.feed
@@ -226,6 +283,41 @@ def test_a_steady_lane_is_logged_and_witnessed_without_its_engine(name):
         assert (ingestor.agenda.take_changed(), ingestor.agenda.take_heard()) == ([], [])
 
     after_calm(name, scenario, is_in_use=False)
+
+
+def test_the_witnesses_hear_of_a_steady_lanes_update_that_gives_no_quote():
+    async def scenario(exchange, ingestor):
+        ingestor.flush()
+        ingestor.agenda.take_heard()
+        before = ingestor.feed.heard(), ingestor.feed.best, len(ingestor.logged)
+        ingestor.now_ns += MS
+        ingestor.connections._on_message = lambda *_: pytest.fail("the lane declined")
+        deep = [[["1.00", "5"]], []]
+        ingestor.receive(exchange.frames.levels(lane_frames.SYMBOL, exchange.number + 1, deep, ingestor.wall_ns()))
+        ingestor.flush()
+        assert ingestor.agenda.take_heard() == [ingestor.feed.output.feed_name]
+        assert (ingestor.feed.heard(), ingestor.feed.best, len(ingestor.logged)) == (before[0] + MS, *before[1:])
+
+    after_calm("krakenfutures quote", scenario, is_in_use=False)
+
+
+@pytest.mark.parametrize("is_native", [False, True])
+def test_a_trade_that_rest_has_given_with_a_cut_time_is_not_numbered_again(is_native):
+    async def scenario(exchange, ingestor):
+        second_ns = (ingestor.wall_ns() // 10**9 + 1) * 10**9
+        await exchange.wait(1_500 * MS)
+        protocol = ingestor.side.make_protocol()
+        protocol.subscribe([ingestor.feed.market.listing])
+        trade = [(exchange.number + 1, "1", "2", True)]
+        [page] = protocol.on_message(exchange.frames.trades(lane_frames.SYMBOL, trade, second_ns), second_ns)
+        [last] = protocol.on_message(exchange.sent[-1], second_ns)
+        emitted = ingestor.feed.output.emitted
+        ingestor.feed.on_event(Trades(page.ticker, [*last.trades, *page.trades], is_snapshot=True))
+        ingestor.receive(exchange.frames.trades(lane_frames.SYMBOL, trade, second_ns + 400 * MS))
+        ingestor.heartbeat()
+        return ingestor.feed.output.emitted - emitted
+
+    assert after_calm("bitstamp tick", scenario, is_native=is_native) == 1
 
 
 def test_a_late_quote_is_withheld_after_a_connection_was_replaced():

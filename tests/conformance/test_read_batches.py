@@ -37,8 +37,8 @@ def test_batches_log_what_the_engine_would_also_around_declined_messages(name):
             messages = []
             for _ in range(exchange.chance.randint(1, 3)):
                 ingestor.now_ns += 3 * MS
-                # Lanes decline JSON with spaces.
-                opening = b"{ " if exchange.chance.random() < 0.1 else b"{"
+                # Lanes decline JSON with escapes.
+                opening = b'{"\\/":0,' if exchange.chance.random() < 0.1 else b"{"
                 messages.append(opening + exchange.message()[1:])
             before = processed(ingestor)
             read(ingestor, *messages)

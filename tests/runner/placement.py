@@ -21,6 +21,7 @@ _HIGH_RISK = (
     "tests/released/test_aliases.py",
     "tests/released/test_interface.py",
     "tests/conformance/test_client_lanes.py",
+    "tests/conformance/test_declared_parser.py",
     "tests/conformance/test_ingest_lanes.py",
     "tests/conformance/test_lanes_in_overlaps.py",
     "tests/conformance/test_recorded_books.py",

@@ -404,11 +404,11 @@ class Ingestor:
         else:
             ordering = Rising if kind == "quote" else BookSync(exchange.snapshot if exchange.has_ids else None)
             newest = None
-        protocol, dialect = exchange.wire.parsers[kind]
+        protocol, dialect, layout = exchange.wire.parsers[kind]
         lanes = None
         if self._world.has_lanes:
             symbol_of = attrgetter("socket_symbol")
-            lanes = ExchangeLanes(dialect, symbol_of, epoch=self._epoch, sink=sink, counters=self.counters)
+            lanes = ExchangeLanes(layout or dialect, symbol_of, epoch=self._epoch, sink=sink, counters=self.counters)
         connections = LiveConnections(
             exchange.name,
             # With such small limits, a few markets need several connections, which are replaced within a run.

@@ -10,17 +10,18 @@ from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.usdm.socket import UsdmQuotes
 from ingestors.exchanges.bybit.declaration import STANDARD_DEPTH
 from tests.simulation.scheduler import MS
-from tests.support.exchanges.declared import protocol_maker
+from tests.support.exchanges.declared import lane_layout, protocol_maker
 from tests.support.feeds.lane_frames import compact, levels
 
 PRICE = 100
 
 
 class Parser(NamedTuple):
-    """The protocol in Python, and the dialect of the accelerator's lanes."""
+    """The protocol in Python, the name of its messages, and their layout if the accelerator needs one."""
 
     protocol: type
     dialect: str
+    layout: object = None
 
 
 class Request(NamedTuple):
@@ -81,7 +82,10 @@ class BybitWire(Wire):
 
     def __init__(self):
         topics = {"tick": "publicTrade", "book": f"orderbook.{STANDARD_DEPTH}", "quote": "orderbook.1"}
-        self.parsers = {kind: Parser(protocol_maker("BYBIT", kind), f"bybit {topic}") for kind, topic in topics.items()}
+        self.parsers = {
+            kind: Parser(protocol_maker("BYBIT", kind), f"bybit {topic}", lane_layout("BYBIT", kind))
+            for kind, topic in topics.items()
+        }
 
     def request(self, data):
         fields = json.loads(data)

@@ -99,6 +99,19 @@ impl PriceLevels {
         Ok(())
     }
 
+    /// Returns the best bid and ask that [`Self::apply_changes`] would leave. It sorts the changes.
+    pub fn best_after(&self, changes: &mut [Vec<Level>; 2]) -> [Option<Level>; 2] {
+        [0, 1].map(|side| {
+            let changes = &mut changes[side];
+            normalize(side, changes);
+            let is_changed =
+                |price| changes.binary_search_by_key(&-rank(side, price), |one| -rank(side, one.0)).is_ok();
+            let kept = self.sides[side].iter().rev().find(|level| !is_changed(level.0));
+            let set = changes.iter().find(|level| level.1 != 0);
+            kept.into_iter().chain(set).max_by_key(|level| rank(side, level.0)).copied()
+        })
+    }
+
     /// Applies the levels of a serialized `BookUpdate`, which has this book's decimals.
     ///
     /// # Errors

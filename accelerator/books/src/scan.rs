@@ -7,7 +7,8 @@
 //! {"price": ..., "qty": ..., "side": ...}  objects
 //! ```
 
-use super::{Fault, LEVELS_MAX, TOO_MANY, TOO_WIDE};
+use super::levels::Level;
+use super::{Fault, LEVELS_MAX, TOO_MANY, TOO_WIDE, pairs};
 
 const NO_LEVELS: Fault = "expected a JSON array of levels, each with a price and an amount";
 const NO_NUMBER: Fault = "expected a price and an amount that are decimal numbers, not below zero";
@@ -25,22 +26,31 @@ pub(super) const POWERS: [i64; 19] = {
 
 /// `digits * 10^exponent`, without trailing zeros.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Number {
+pub struct Number {
     digits: i64,
     exponent: i32,
 }
 
 impl Number {
-    pub(super) fn decimals(self) -> u32 {
+    /// The fewest decimals at which it is exact.
+    pub fn decimals(self) -> u32 {
         (-self.exponent).max(0) as u32
     }
 
-    pub(super) fn units(self, decimals: u32) -> Result<i64, Fault> {
+    /// Returns it in units of `decimals`.
+    ///
+    /// # Errors
+    /// It needs more decimals, or does not fit 64 bits.
+    pub fn units(self, decimals: u32) -> Result<i64, Fault> {
         let power = POWERS.get((self.exponent + decimals as i32) as usize);
         power.and_then(|power| self.digits.checked_mul(*power)).ok_or(TOO_WIDE)
     }
 
-    pub(super) fn parse(text: &[u8]) -> Result<Self, Fault> {
+    /// Reads a number that may have an exponent.
+    ///
+    /// # Errors
+    /// The text is no number from 0 up, or its digits do not fit 64 bits.
+    pub fn parse(text: &[u8]) -> Result<Self, Fault> {
         if text.len() > NUMBER_LENGTH_MAX || !text.first().is_some_and(u8::is_ascii_digit) {
             return Err(NO_NUMBER);
         }
@@ -81,6 +91,19 @@ impl Number {
 
 /// Prices and amounts in the order of the message: bids, then asks.
 pub(super) type Scanned = [Vec<(Number, Number)>; 2];
+
+/// Returns the levels that are all of `text`, in units of `decimals`.
+///
+/// `None` if one cannot be read, needs more decimals, or names the other side.
+pub fn read_side(text: &[u8], side: usize, decimals: (u32, u32)) -> Option<Vec<Level>> {
+    pairs::read(text, decimals).or_else(|| {
+        let mut scanned = Scanned::default();
+        scan(text, Some(side), &mut scanned).ok().filter(|()| scanned[1 - side].is_empty())?;
+        let level =
+            |(price, amount): &(Number, Number)| price.units(decimals.0).ok().zip(amount.units(decimals.1).ok());
+        scanned[side].iter().map(level).collect()
+    })
+}
 
 /// Appends the levels of `text`. Those that name no side belong to `side`.
 pub(super) fn scan(text: &[u8], side: Option<usize>, out: &mut Scanned) -> Result<(), Fault> {

@@ -11,16 +11,19 @@ _Pair: TypeAlias = tuple[int, int]
 _Terms: TypeAlias = tuple[bool, int, int, bool, bool]
 _Framed: TypeAlias = tuple[bytes, int]
 _RunState: TypeAlias = tuple[int, int, int, int, int, int, int, int, _Pair]
+_QuoteStart: TypeAlias = tuple[int, int | None, int | None, int, _Pair | None]
+_Layout: TypeAlias = tuple[str, Any, bool, int, bool]
 _Field: TypeAlias = tuple[int | None, int, str, int]
 
 @final
 class IngestLanes:
     """Parses, orders and stamps the messages of one exchange and kind.
 
+    The ``dialect`` is the name of a handwritten parser, or the layout of a declared channel. Another raises ValueError.
     Each ``open`` returns whether the lane was opened. Its ``sequence`` is that of the next stamp.
     """
 
-    def __new__(cls, dialect: str, epoch: int) -> Self: ...
+    def __new__(cls, dialect: str | _Layout, epoch: int) -> Self: ...
     def open(
         self,
         symbol: str,
@@ -42,7 +45,7 @@ class IngestLanes:
         amount_unit: str,
         sequence: int,
         terms: _Terms,
-        start: tuple[int, int | None, int | None, int, _Pair | None],
+        start: _QuoteStart,
     ) -> bool:
         """Accept a symbol's next quotes."""
 
@@ -50,6 +53,23 @@ class IngestLanes:
         self, symbol: str, ticker: str, levels: Any, safe: _Pair, sequence: int, terms: _Terms, start: _RunState
     ) -> bool:
         """Accept a symbol's next deltas, and apply them to ``levels``, the accelerator's ``PriceLevels``."""
+
+    def open_book_quotes(
+        self,
+        symbol: str,
+        ticker: str,
+        levels: Any,
+        safe: _Pair,
+        sequence: int,
+        terms: _Terms,
+        start: _RunState,
+        amount_unit: str,
+        quotes: _QuoteStart | None,
+    ) -> bool:
+        """As :meth:`open_book`, but publish and store only each change of the best levels, as a quote.
+
+        Without ``quotes``, a delta that changes them is declined. Drain both the book and the quotes.
+        """
 
     def close(self, symbol: str) -> None:
         """Close a drained lane."""
@@ -82,9 +102,13 @@ class IngestLanes:
         connection: int = 0,
         current_from_ns: int = 0,
         is_prompt: bool = False,
+        positions: dict[str, int] | None = None,
         publishes_all: bool = True,
     ) -> tuple[int, Batch, int]:
-        """Return the index of the first declined message, the ring records before it, and their newest time."""
+        """Return the index of the first declined message, the ring records before it, and their newest time.
+
+        ``positions`` is read and updated for the messages that must follow the last one of their connection.
+        """
 
     def trade_ids(self, symbol: str) -> list[str]:
         """Return the exchange's ids of the locally numbered trades that :meth:`drain` will return."""

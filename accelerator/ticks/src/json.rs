@@ -1,6 +1,6 @@
 //! The subset of JSON that the exchanges' messages use: no whitespace, escapes or exponents. `None` means "not this subset".
 
-use relay_accel_books::{Level, read_pairs, short_units};
+use relay_accel_books::{Level, Number, read_pairs, short_units};
 
 use super::DECIMALS_MAX;
 
@@ -122,7 +122,7 @@ impl<'a> Scanner<'a> {
         self.expect(b":").map(|()| key)
     }
 
-    fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> &'a [u8] {
+    pub(super) fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> &'a [u8] {
         let taken;
         (taken, self.0) = self.0.split_at(self.0.iter().position(|byte| !accept(*byte)).unwrap_or(self.0.len()));
         taken
@@ -160,16 +160,18 @@ pub(super) fn scaled(text: &[u8], decimals_min: u8) -> Option<(i64, u8)> {
     if let Some((units @ 1.., [])) = short_units(text, decimals_min.into()) {
         return Some((units, decimals_min));
     }
-    let (whole, mut fraction, mut needed) = match text.iter().position(|byte| *byte == b'.') {
-        Some(dot) => (integer(&text[..dot])?, integer(&text[dot + 1..])?, (text.len() - dot - 1) as u32),
-        None => (integer(text)?, 0, 0),
-    };
-    while needed > decimals_min.into() && fraction % 10 == 0 {
-        (fraction, needed) = (fraction / 10, needed - 1);
-    }
-    let decimals = Some(needed.max(decimals_min.into())).filter(|decimals| *decimals <= DECIMALS_MAX)?;
-    let units = whole.checked_mul(10i64.pow(decimals))?.checked_add(fraction * 10i64.pow(decimals - needed))?;
+    let number = Number::parse(text).ok()?;
+    let decimals = Some(number.decimals().max(decimals_min.into())).filter(|decimals| *decimals <= DECIMALS_MAX)?;
+    let units = number.units(decimals).ok()?;
     (units > 0).then_some((units, decimals as u8))
+}
+
+/// Units of a number from 0 up that needs at most these decimals.
+pub(super) fn units_at(text: &[u8], decimals: u32) -> Option<i64> {
+    match short_units(text, decimals as usize) {
+        Some((units, [])) => Some(units),
+        _ => Number::parse(text).ok()?.units(decimals).ok(),
+    }
 }
 
 /// Nanoseconds of `YYYY-MM-DDThh:mm:ss[.fraction]Z` in this century.

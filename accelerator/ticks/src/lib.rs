@@ -14,12 +14,12 @@ mod receive;
 mod wire;
 
 pub use columns::{Column, columns};
-pub use exchanges::{Dialect, LevelDialect, TradeDialect};
+pub use exchanges::{Dialect, Layout, LayoutNode, LevelDialect, Node, TradeDialect};
 pub use fields::{FieldColumn, FieldColumns, FieldKind};
 pub use frames::{Frame, next_frame};
 pub use ingest::{
-    BookLane, BookRun, BookStart, BySymbol, ContractSize, Framed, IngestLanes, Leads, LogRecord, Outlet, QuoteLane,
-    QuoteLevels, QuoteRun, QuoteStart, Read, RingRecords, SharedLevels, TradeLane, TradeStart,
+    BookLane, BookRun, BookStart, BySymbol, ContractSize, Framed, IngestLanes, Leads, LogRecord, Outlet, Positions,
+    QuoteLane, QuoteLevels, QuoteRun, QuoteStart, Read, RingRecords, SharedLevels, TradeLane, TradeStart,
 };
 pub use receive::{Expected, ReceiveLanes, Verdict};
 

@@ -104,7 +104,7 @@ _PAST_TRADE = {
 _LEVELS = {"a": f.ASKS, "b": f.BIDS, "seq": f.SEQUENCE, "ts": _TIME, **unread("pseq checksum maxDepth maxdepth")}
 _BOOKS = DeclaredChannel(
     "books",
-    _push("update", {**_LEVELS, "pseq": replace(f.PREVIOUS, read=_read_previous)}),
+    _push("update", {**_LEVELS, "pseq": replace(f.PREVIOUS, read=_read_previous).like(f.PREVIOUS)}),
     snapshot=_push("snapshot", {**_LEVELS, "maxdepth": f.DEPTH.quoted.optional}),
     # Bitget has been seen to close a connection that asks for 25 books at once.
     symbols_max=10,

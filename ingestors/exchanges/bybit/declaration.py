@@ -111,7 +111,7 @@ def books(depth: int) -> DeclaredBooks:
     """Return the books of a depth. A snapshot may arrive at any time."""
     message = _levels_message(f.IS_SNAPSHOT.words("snapshot", "delta"), f.COUNTER)
     channel = DeclaredChannel(f"orderbook.{depth}", message)
-    return DeclaredBooks(_SOCKET, channel, depth=depth, dialect=f"bybit {channel.name}")
+    return DeclaredBooks(_SOCKET, channel, depth=depth)
 
 
 def segment(category: str) -> DeclaredSegment:
@@ -122,10 +122,10 @@ def segment(category: str) -> DeclaredSegment:
     # An unchanged quote is repeated after 3 s, with the same number.
     quotes = DeclaredChannel("orderbook.1", _levels_message("snapshot", f.SEQUENCE))
     feeds: list[DeclaredFeed] = [
-        DeclaredTrades(_SOCKET, _TRADES, recent=recent, dialect="bybit publicTrade"),
+        DeclaredTrades(_SOCKET, _TRADES, recent=recent),
         replace(books(STANDARD_DEPTH), is_chosen=lambda settings: settings.book_channel == "standard"),
         books(50),
-        DeclaredQuotes(_SOCKET, quotes, ordering=Rising, dialect="bybit orderbook.1"),
+        DeclaredQuotes(_SOCKET, quotes, ordering=Rising),
     ]
     if category != "spot":
         feeds.append(DeclaredDerivatives(_SOCKET, _TICKERS))

@@ -185,7 +185,7 @@ class DeclaredFeed:
         channel: its acknowledgement confirms the feed.
         more_channels: are subscribed with it.
         is_chosen: given the exchange's settings, returns whether to use it. The first chosen feed of a kind is live.
-        dialect: the accelerator's parser for its messages, if there is one.
+        dialect: is ignored, since the accelerator reads the template itself. Released plugins may pass it.
     """
 
     kind: ClassVar[str]
@@ -239,6 +239,11 @@ class DeclaredBooks(DeclaredFeed):
     snapshot: RestCall | None = None
     checksum: Callable[[PriceLevels], int] | None = None
     checksum_variants: Sequence[Callable[[PriceLevels], int]] = ()
+
+    @property
+    def update_depth(self) -> int:
+        """The number of levels to which an update cuts the book; 0 for none."""
+        return 0 if self.may_exceed_depth else self.depth
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)

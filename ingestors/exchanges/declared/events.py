@@ -16,7 +16,6 @@ from ingestors.exchanges.quotes import level_json, quote_of_levels
 from ingestors.exchanges.trade_parsing import Scale, make_trade, make_unnumbered
 from ingestors.feeds.engine.skipped_ids import SkippedIdDetector
 from ingestors.feeds.engine.values import BookChange, FeedEvent, LiveTrade, Messages, Trades
-from relay.model.books.evidence import BookEvidence
 from relay.model.books.levels import PriceLevels
 from relay.model.periods import SECOND_NS
 from relay.protocol.v1.book_pb2 import Quote
@@ -57,10 +56,16 @@ def position_of(row: MessageRow) -> int:
 
 
 class EventBuilder(ABC):
-    """Builds the events of one connection."""
+    """Builds the events of one connection.
+
+    Attributes:
+        positions: by ticker, the count or position of the last message, where the next is checked against it. The
+            lanes read and update it too.
+    """
 
     def __init__(self, forms: FeedForms) -> None:
         self._feed = forms.feed
+        self.positions: dict[str, int] = {}
 
     @abstractmethod
     def build(self, scale: Scale, rows: list[MessageRow], received_ns: int) -> Sequence[FeedEvent]:
@@ -76,7 +81,7 @@ class EventBuilder(ABC):
 class _TradeBuilder(EventBuilder):
     def __init__(self, forms: FeedForms) -> None:
         super().__init__(forms)
-        self._skips = SkippedIdDetector()
+        self._skips = SkippedIdDetector(self.positions)
 
     def build(self, scale: Scale, rows: list[MessageRow], received_ns: int) -> Sequence[FeedEvent]:
         trades = [trade_of(row, scale, received_ns) for row in rows]
@@ -102,11 +107,10 @@ class _BookBuilder(EventBuilder):
         super().__init__(forms)
         feed = cast("DeclaredBooks", forms.feed)
         self._depth = feed.depth
-        self._update_depth = 0 if feed.may_exceed_depth else feed.depth
+        self._update_depth = feed.update_depth
         self._checksums = () if feed.checksum is None else (feed.checksum, *feed.checksum_variants)
         self._is_fetched = feed.snapshot is not None
-        self._needs_order = forms.book_evidence in (BookEvidence.CHECKSUM, BookEvidence.NONE)
-        self._positions: dict[str, int] = {}
+        self._needs_order = forms.is_ordered_by_adapter
         self._subscribed_ns: dict[str, int] = {}
 
     def build(self, scale: Scale, rows: list[MessageRow], received_ns: int) -> Sequence[FeedEvent]:
@@ -133,7 +137,7 @@ class _BookBuilder(EventBuilder):
         self._subscribed_ns[ticker] = received_ns
 
     def on_interrupted(self, ticker: str) -> None:
-        self._positions.pop(ticker, None)
+        self.positions.pop(ticker, None)
         self._subscribed_ns.pop(ticker, None)
 
     def _has_checksum(self, levels: PriceLevels, checksum: int) -> bool:
@@ -142,10 +146,10 @@ class _BookBuilder(EventBuilder):
     def _order(self, change: BookChange, row: MessageRow) -> None:
         """Check the order of updates that name no predecessor, and link them if a REST snapshot has to join them."""
         position = position_of(row)
-        last = self._positions.get(change.ticker)
+        last = self.positions.get(change.ticker)
         if last is not None and position < last and not row.is_snapshot:
             raise ValueError("expected updates in the order of their times")
-        self._positions[change.ticker] = position
+        self.positions[change.ticker] = position
         if not self._is_fetched:
             return
         if last is None:

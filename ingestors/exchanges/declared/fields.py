@@ -2,13 +2,15 @@
 
 A number is read exactly, whether it comes as a JSON string or as a JSON number. ``quoted`` and ``unquoted`` only say
 how requests and the stand-in write it.
+
+The accelerator reads a field by its ``LaneRule``. A message with a field that has none is read in Python.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -48,6 +50,7 @@ __all__ = [
     "REQUEST_ID",
     "SENT_MS",
     "SEQUENCE",
+    "SIGNED_AMOUNT",
     "TIME_FRACTIONAL_MS",
     "TIME_ISO",
     "TIME_MS",
@@ -56,6 +59,7 @@ __all__ = [
     "TIME_US",
     "TRADE_ID",
     "TRADE_NUMBER",
+    "LaneRule",
     "LevelTexts",
     "MessageField",
     "MessageRow",
@@ -63,6 +67,7 @@ __all__ = [
 
 LevelTexts = Sequence[tuple[str, str]]
 """Prices and amounts, as the stand-in passes them to the ``write`` of ``bids`` and ``asks``."""
+_FLAG_NAMES = ("is_buy", "is_block", "is_snapshot", "is_wanted")
 
 
 class MessageRow(msgspec.Struct, gc=False):
@@ -107,9 +112,21 @@ def _unchanged(value: Any) -> Any:
     return value
 
 
+class LaneRule(NamedTuple):
+    """How the accelerator reads a field, as ``accelerator/ticks/src/exchanges/declared/node.rs`` names it.
+
+    Attributes:
+        reading: the ``names``, ``read`` and ``json_type`` that it stands for.
+    """
+
+    name: str
+    texts: tuple[str, ...]
+    reading: tuple[object, ...]
+
+
 @dataclass(frozen=True)
 class MessageField:
-    """One JSON value of a message. Make your own for anything unusual, such as a size whose sign is the side.
+    """One JSON value of a message. Make your own for anything unusual, such as a price and a side in one text.
 
     Attributes:
         names: the attributes of :class:`MessageRow` that it sets, separated by spaces.
@@ -119,6 +136,7 @@ class MessageField:
         is_optional: messages may lack it, or have null.
         if_gone: if it is absent although it is not optional, that is reported, and the rest of the message is read
             with this value. With None such a message is unreadable.
+        stated_rule: see :attr:`lane_rule`.
     """
 
     names: str
@@ -127,11 +145,23 @@ class MessageField:
     json_type: Any = Any
     is_optional: bool = False
     if_gone: str | int | None = None
+    stated_rule: LaneRule | None = None
 
     def __post_init__(self) -> None:
         known = MessageRow.__struct_fields__
         if not self.names.split() or not set(self.names.split()) <= set(known):
             raise ValueError(f"expected field names among {', '.join(known)}, got {self.names!r}")
+
+    @property
+    def lane_rule(self) -> LaneRule | None:
+        """The accelerator's rule for it. A copy that is read in another way has none, unless it is :meth:`like` one."""
+        rule = self.stated_rule
+        return rule if rule is not None and rule.reading == (self.names, self.read, self.json_type) else None
+
+    def like(self, usual: MessageField) -> MessageField:
+        """Return this field, which lanes read as another. Both must agree on each value that the other accepts."""
+        rule = usual.lane_rule
+        return self if rule is None else _ruled(self, rule.name, *rule.texts)
 
     @property
     def optional(self) -> MessageField:
@@ -156,7 +186,10 @@ class MessageField:
                 raise ValueError(f"expected {yes} or {no}, got {str(word)[:20]!r}")
             return word == yes
 
-        return replace(self, read=read, write=lambda is_set: yes if is_set else no, json_type=Any)
+        field = replace(self, read=read, write=lambda is_set: yes if is_set else no, json_type=Any)
+        if self.names not in _FLAG_NAMES:
+            return field
+        return _ruled(field, self.names, msgspec.json.encode(yes).decode(), msgspec.json.encode(no).decode())
 
     def levels(self, form: str) -> MessageField:
         """Return this side of a book, with each level written by a %-template of price and amount.
@@ -170,6 +203,19 @@ class MessageField:
         return replace(self, write=write)
 
 
+def _ruled(field: MessageField, rule: str, *texts: str) -> MessageField:
+    return replace(field, stated_rule=LaneRule(rule, texts, (field.names, field.read, field.json_type)))
+
+
+def _plain_field(name: str, read: Callable[[Any], Any] | None = None, json_type: Any = Any) -> MessageField:
+    """Return a field whose rule has its name."""
+    return _ruled(MessageField(name, read, json_type=json_type), name)
+
+
+def _flag_field(name: str) -> MessageField:
+    return _ruled(MessageField(name, json_type=bool), name, "true", "false")
+
+
 def _time_field(name: str, unit_ns: int) -> MessageField:
     def read(value: object) -> int:
         time_ns = value * unit_ns if type(value) is int else int(EXACT.multiply(number(value), unit_ns))
@@ -177,7 +223,8 @@ def _time_field(name: str, unit_ns: int) -> MessageField:
             raise ValueError(f"expected a time from 1985 to 2100, got {value}")
         return time_ns
 
-    return MessageField(name, read, lambda time_ns: time_ns // unit_ns)
+    field = MessageField(name, read, lambda time_ns: time_ns // unit_ns)
+    return _ruled(field, "decimal_time", str(len(str(unit_ns)) - 1))
 
 
 def _funding_field(name: str, factor: int) -> MessageField:
@@ -189,51 +236,68 @@ def _milliseconds(time_ns: int) -> int:
     return time_ns // MILLISECOND_NS
 
 
-TIME_MS = MessageField("time_ns", ticks_ns, _milliseconds, int)
-TIME_US = MessageField("time_ns", ticks_ns, lambda time_ns: time_ns // 1_000, int)
+def _read_signed_amount(amount: object) -> tuple[str, bool]:
+    text = str(amount)
+    return text.removeprefix("-"), not text.startswith("-")
+
+
+def _write_signed_amount(amount: str, is_buy: bool) -> str:
+    return amount if is_buy else f"-{amount}"
+
+
+TIME_MS = _ruled(MessageField("time_ns", ticks_ns, _milliseconds, int), "ticks_time")
+TIME_US = replace(TIME_MS, write=lambda time_ns: time_ns // 1_000)
 TIME_NS = _time_field("time_ns", 1)
 TIME_SECONDS = _time_field("time_ns", SECOND_NS)
 TIME_FRACTIONAL_MS = _time_field("time_ns", MILLISECOND_NS)
-TIME_ISO = MessageField("time_ns", parse_iso_ns, format_ns, str)
-SENT_MS = MessageField("sent_ns", ticks_ns, _milliseconds, int)
+TIME_ISO = _ruled(MessageField("time_ns", parse_iso_ns, format_ns, str), "iso_time")
+SENT_MS = _ruled(MessageField("sent_ns", ticks_ns, _milliseconds, int), "sent_time")
 """When the message was sent. It is used if the message has no other time."""
 
-PRICE = MessageField("price", str)
-AMOUNT = MessageField("amount", str)
-IS_BUY = MessageField("is_buy", json_type=bool)
+PRICE = _plain_field("price", str)
+AMOUNT = _plain_field("amount", str)
+SIGNED_AMOUNT = _ruled(MessageField("amount is_buy", _read_signed_amount, _write_signed_amount), "signed_amount")
+"""An ``AMOUNT`` that is negative unless ``IS_BUY``."""
+IS_BUY = _flag_field("is_buy")
 """The taker of a trade buys, a liquidation's order buys, or a single book level is a bid."""
-TRADE_NUMBER = MessageField("trade_number", json_type=int)
+TRADE_NUMBER = _plain_field("trade_number", json_type=int)
 """A trade id that counts up by one in each market."""
-TRADE_ID = MessageField("trade_id", str, json_type=str | int)
+TRADE_ID = _plain_field("trade_id", str, json_type=str | int)
 """Any other trade id."""
-COUNTED_TRADE_ID = MessageField(
-    "trade_id sequence previous", lambda one: (str(one), int(one), int(one) - 1), lambda one, *_: one, str | int
+COUNTED_TRADE_ID = _ruled(
+    MessageField(
+        "trade_id sequence previous", lambda one: (str(one), int(one), int(one) - 1), lambda one, *_: one, str | int
+    ),
+    "counted_trade_id",
 )
 """A ``TRADE_ID`` that counts up by one in a market that has local numbers, so that it shows skipped trades."""
-IS_BLOCK = MessageField("is_block", json_type=bool)
-IS_WANTED = MessageField("is_wanted", json_type=bool)
+IS_BLOCK = _flag_field("is_block")
+IS_WANTED = _flag_field("is_wanted")
 """If it is false, the row is skipped."""
-IS_SNAPSHOT = MessageField("is_snapshot", json_type=bool)
+IS_SNAPSHOT = _flag_field("is_snapshot")
 """The message has a whole book, or repeats earlier trades."""
 
-BIDS = MessageField("bids", bytes, json_type=msgspec.Raw)
-ASKS = MessageField("asks", bytes, json_type=msgspec.Raw)
-SEQUENCE = MessageField("sequence", json_type=SequenceNumber)
+BIDS = _plain_field("bids", bytes, json_type=msgspec.Raw)
+ASKS = _plain_field("asks", bytes, json_type=msgspec.Raw)
+SEQUENCE = _plain_field("sequence", json_type=SequenceNumber)
 """The number of the message, or of its last change. Alone, it reveals no loss."""
-PREVIOUS = MessageField("previous", json_type=int)
-"""The ``SEQUENCE`` of the message before."""
-FIRST = MessageField("previous", lambda first: first - 1, lambda previous: previous + 1, int)
+PREVIOUS = _plain_field("previous", json_type=int)
+"""The ``SEQUENCE`` of the message before. Lanes leave a 0 to Python."""
+FIRST = _ruled(MessageField("previous", lambda first: first - 1, lambda previous: previous + 1, int), "first")
 """The number of the message's first change."""
-COUNTER = MessageField("sequence previous", lambda count: (count, count - 1), lambda count, _: count, SequenceNumber)
+COUNTER = _ruled(
+    MessageField("sequence previous", lambda count: (count, count - 1), lambda count, _: count, SequenceNumber),
+    "counter",
+)
 """A number that rises by one with each message of a book."""
 DEPTH = MessageField("depth", json_type=int)
 """The most levels on a side of the book that a snapshot begins."""
 CHECKSUM = MessageField("checksum", json_type=int)
 
-BID_PRICE = MessageField("bid_price", str)
-BID_AMOUNT = MessageField("bid_amount", str)
-ASK_PRICE = MessageField("ask_price", str)
-ASK_AMOUNT = MessageField("ask_amount", str)
+BID_PRICE = _plain_field("bid_price", str)
+BID_AMOUNT = _plain_field("bid_amount", str)
+ASK_PRICE = _plain_field("ask_price", str)
+ASK_AMOUNT = _plain_field("ask_amount", str)
 
 MARK_PRICE = MessageField("mark_price", str, if_gone="")
 INDEX_PRICE = MessageField("index_price", str, if_gone="")

@@ -99,6 +99,11 @@ class FeedForms:
             return BookEvidence.SEQUENCE
         return BookEvidence.CHECKSUM if all("checksum" in names for names in updates) else BookEvidence.NONE
 
+    @property
+    def is_ordered_by_adapter(self) -> bool:
+        """Whether book updates name no predecessor, so that only their order can be checked."""
+        return self.book_evidence in (BookEvidence.CHECKSUM, BookEvidence.NONE)
+
 
 @cache
 def forms_of(feed: DeclaredFeed, segment: DeclaredSegment) -> FeedForms:

@@ -30,6 +30,9 @@ class DeclaredProtocol:
 
     Args:
         wall_ns: the clock for requests that state their time.
+
+    Attributes:
+        positions: see :func:`~ingestors.feeds.engine.connections.commands.positions_of`.
     """
 
     def __init__(self, forms: FeedForms, wall_ns: Callable[[], int] = time.time_ns) -> None:
@@ -39,6 +42,7 @@ class DeclaredProtocol:
         self._unpack = socket.unpack
         self._requests = ConnectionRequests(forms, wall_ns)
         self._builder = builder_of(forms)
+        self.positions = self._builder.positions
         self._readers = [(form, self._requests.markets[form.channel]) for form in forms.data]
         self._silent: set[str] = set()
 

@@ -20,6 +20,7 @@ from ingestors.exchanges.declared.declaration import (
     RestCall,
 )
 from ingestors.exchanges.declared.forms import forms_of
+from ingestors.exchanges.declared.layout import layout_of
 from ingestors.exchanges.declared.protocol import DeclaredProtocol
 from ingestors.exchanges.declared.rest import RestCaller
 from ingestors.exchanges.definition import (
@@ -103,7 +104,7 @@ def _open_side(segment: DeclaredSegment, kind: str, context: AdapterContext[Any]
         f"json {feed.channel.name}",
         headers=feed.socket.headers,
         sends_changes_only=isinstance(feed, DeclaredQuotes) and feed.sends_changes_only,
-        dialect=feed.dialect,
+        dialect=layout_of(forms_of(feed, segment)) or "",
         symbol_of=attrgetter("socket_symbol"),
     )
 

@@ -36,11 +36,6 @@ DECIMAL_SIZES = (("X-Gate-Size-Decimal", "1"),)
 _SECONDS_MAX = 10**11
 
 
-def _read_signed_size(size: object) -> tuple[str, bool]:
-    text = str(size)
-    return text.removeprefix("-"), not text.startswith("-")
-
-
 def _read_seconds_or_milliseconds(value: object) -> int:
     field = f.TIME_SECONDS if number(value) < _SECONDS_MAX else f.TIME_FRACTIONAL_MS
     return cast("Callable[[object], int]", field.read)(value)
@@ -50,11 +45,10 @@ def _read_one_side(both_sides: object) -> str:
     return plain_text(EXACT.divide(number(both_sides or 0), 2))
 
 
-_SIGNED_SIZE = f.MessageField("amount is_buy", _read_signed_size, lambda size, is_buy: size if is_buy else f"-{size}")
 # The key does not tell the unit: "time" can be in milliseconds, and "create_time_ms" in seconds.
 _ANY_TIME = replace(f.TIME_FRACTIONAL_MS, read=_read_seconds_or_milliseconds)
 # A market that has had no order yet has the time 0.
-_BOOK_TIME = replace(f.TIME_MS, read=lambda time_ms: time_ms and ticks_ns(time_ms))
+_BOOK_TIME = replace(f.TIME_MS, read=lambda time_ms: time_ms and ticks_ns(time_ms)).like(f.TIME_MS)
 
 _REQUEST = {"time": f.TIME_SECONDS, "id": f.REQUEST_ID.unquoted, "channel": "$channel", "event": "$action"}
 _REPLY = {"id": f.REQUEST_ID.unquoted.optional, "channel": "$channel", "event": "$action"}
@@ -172,7 +166,7 @@ SPOT = DeclaredSegment(
 )
 
 _CONTRACTS = "/api/v4/futures/usdt"
-_FILL = {"contract": "$symbol", "price": f.PRICE, "size": _SIGNED_SIZE}
+_FILL = {"contract": "$symbol", "price": f.PRICE, "size": f.SIGNED_AMOUNT}
 # An internal trade is the takeover of a liquidated position. Like a block trade, it is in neither book nor candles.
 _TRADE = {**_FILL, "id": f.TRADE_ID.unquoted, "create_time": Unread(), "is_internal": f.IS_BLOCK.optional}
 _LIVE_TRADE = {**_TRADE, "id": f.COUNTED_TRADE_ID.unquoted, "create_time_ms": f.TIME_MS}

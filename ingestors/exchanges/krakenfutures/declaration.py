@@ -91,7 +91,7 @@ _TYPE = f.MessageField(
     lambda word: (word == "block", word),
     lambda is_block, word: "block" if is_block else word or "fill",
     str,
-)
+).like(f.IS_BLOCK.words("block", "fill"))
 _FILL = {**_ORDER, "qty": _AMOUNT, "type": _TYPE, "time": f.TIME_MS, "seq": f.COUNTER.optional}
 _TRADE = {**_FILL, "uid": f.TRADE_ID}
 _TRADES = DeclaredChannel(

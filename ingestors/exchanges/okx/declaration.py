@@ -93,7 +93,6 @@ _TRADES = DeclaredTrades(
     replace(_SOCKET, url_setting="trades_socket_url"),
     _channel("trades-all", _TRADE),
     filler=lambda context, host: OkxFiller(host, clock=context.clock, advice=trades_advice(context)),
-    dialect="okx trades-all",
 )
 
 _LEVEL = '["%s","%s","0","1"]'
@@ -101,9 +100,9 @@ _LEVELS = {"asks": f.ASKS.levels(_LEVEL), "bids": f.BIDS.levels(_LEVEL), "ts": _
 _ACTION = f.IS_SNAPSHOT.words("snapshot", "update")
 # "checksum" is now always 0. "prevSeqId" links the updates, even if "seqId" decreases.
 _BOOK = {**_LEVELS, "checksum": Unread(0), "prevSeqId": f.PREVIOUS, "seqId": f.SEQUENCE}
-_BOOKS = DeclaredBooks(_SOCKET, _channel("books", _BOOK, action=_ACTION), depth=400, dialect="okx books")
+_BOOKS = DeclaredBooks(_SOCKET, _channel("books", _BOOK, action=_ACTION), depth=400)
 _OLD_BOOKS = _channel("books", {**_LEVELS, "checksum": f.CHECKSUM}, action=_ACTION)
-_QUOTES = DeclaredQuotes(_SOCKET, _channel("bbo-tbt", {**_LEVELS, "seqId": f.SEQUENCE.optional}), dialect="okx bbo-tbt")
+_QUOTES = DeclaredQuotes(_SOCKET, _channel("bbo-tbt", {**_LEVELS, "seqId": f.SEQUENCE.optional}))
 _BEST = {"instId": "$symbol", "bidPx": f.BID_PRICE, "bidSz": f.BID_AMOUNT, "askPx": f.ASK_PRICE, "askSz": f.ASK_AMOUNT}
 
 _STATE = {"ts": _TIME, **unread("instType instId")}

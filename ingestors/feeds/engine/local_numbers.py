@@ -28,6 +28,8 @@ _REMEMBERED_MAX = 5_000
 _PASSED_ON_MAX = 200
 """How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
 _SET_ASIDE_MAX = 100
+_OTHER_SOURCE_STEP_NS = SECOND_NS
+"""REST, a snapshot or another attempt may have cut a trade's time, at most to whole seconds."""
 _COMPOSITE_ID = re.compile(r".+( \d+){4}")
 
 
@@ -49,7 +51,7 @@ class LocalNumbering:
         has_composite_ids: a ``native_id`` is the exchange's id, time, price, amount and a count, as through ccxt.
 
     Attributes:
-        seen_until_ns: the highest trade time so far. A later trade cannot be a duplicate.
+        seen_until_ns: the highest trade time so far.
     """
 
     def __init__(
@@ -66,6 +68,7 @@ class LocalNumbering:
         self._join_point: JoinPoint | None = None
         self._behind: list[LiveTrade] = []
         self._is_replaced = False
+        self._unstreamed_until_ns = 0
         self.is_interrupted = False
         self.seen_until_ns = 0
 
@@ -73,6 +76,11 @@ class LocalNumbering:
     def next_number(self) -> int:
         """The number of the next live trade; -1 if that trade would begin a run or be held."""
         return -1 if self._last is None or self.is_interrupted or self._join_point is not None else self._number + 1
+
+    @property
+    def repeats_until_ns(self) -> int:
+        """A live trade with a later time cannot be a duplicate, even of one that came with a coarser time."""
+        return max(self.seen_until_ns, self._unstreamed_until_ns)
 
     @property
     def has_run(self) -> bool:
@@ -112,6 +120,7 @@ class LocalNumbering:
         """
         self._number = number
         self._floor_ns = self.seen_until_ns = until_ns
+        self._unstreamed_until_ns = until_ns + _OTHER_SOURCE_STEP_NS
         if not ids:
             return
         if not self._has_composite_ids and _COMPOSITE_ID.fullmatch(ids[-1]):
@@ -129,7 +138,7 @@ class LocalNumbering:
         if self._join_point is not None:
             trades = self._after_join_point(self._join_point, trades)
         if not self.is_interrupted:
-            return self._number_new_trades(trades)
+            return self._number_new_trades(trades, are_live=True)
         if self._is_replaced and self._has_repeat(trades):
             return self._number_new_trades(sorted([*self._release_held_trades(), *trades], key=attrgetter("time_ns")))
         self._held += [trade for trade in trades if trade.native_id not in self._seen]
@@ -281,7 +290,7 @@ class LocalNumbering:
             self._behind = []
         return new
 
-    def _number_new_trades(self, trades: Iterable[LiveTrade]) -> list[LiveTrade]:
+    def _number_new_trades(self, trades: Iterable[LiveTrade], *, are_live: bool = False) -> list[LiveTrade]:
         numbered = []
         for trade in trades:
             if trade.native_id in self._seen or (self._last is None and trade.time_ns <= self._floor_ns):
@@ -291,13 +300,15 @@ class LocalNumbering:
             self._began_ns = self._began_ns if self._last else trade.time_ns
             self._last = replace(trade, number=self._number)
             numbered.append(self._last)
-            self.mark_seen((trade,))
+            self.mark_seen((trade,), are_live=are_live)
         return numbered
 
-    def mark_seen(self, trades: Iterable[LiveTrade]) -> None:
+    def mark_seen(self, trades: Iterable[LiveTrade], *, are_live: bool = False) -> None:
         """Remember trades, so that they are not numbered if they come again."""
         for trade in trades:
             self._seen[trade.native_id] = None
             self.seen_until_ns = max(self.seen_until_ns, trade.time_ns)
+            if not are_live:
+                self._unstreamed_until_ns = max(self._unstreamed_until_ns, trade.time_ns + _OTHER_SOURCE_STEP_NS)
             if len(self._seen) > _REMEMBERED_MAX:
                 self._seen.popitem(last=False)

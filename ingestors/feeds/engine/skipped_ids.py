@@ -10,10 +10,14 @@ __all__ = ["SkippedIdDetector"]
 
 
 class SkippedIdDetector:
-    """Follows each market's counter. A skipped count interrupts the feed, which then fetches what it lacks."""
+    """Follows each market's counter. A skipped count interrupts the feed, which then fetches what it lacks.
 
-    def __init__(self) -> None:
-        self._counts: dict[str, int] = {}
+    Args:
+        counts: where it keeps each ticker's last count, if lanes advance that too.
+    """
+
+    def __init__(self, counts: dict[str, int] | None = None) -> None:
+        self._counts = {} if counts is None else counts
 
     def checked(self, event: Trades, counts: Sequence[int]) -> Sequence[Trades | BadMessage]:
         """Return a message's trades, with a ``BadMessage`` at each place where some are missing."""

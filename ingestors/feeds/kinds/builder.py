@@ -62,7 +62,7 @@ class FeedBuilder:
             case BookSync() if kind == BOOK.name:
                 return BookFeed(listing, ordering, records, shared, resubscribe, lane=lane)
             case BookSync():
-                return BookQuoteFeed(listing, ordering, records, shared, resubscribe, quiet_ns=quiet_ns)
+                return BookQuoteFeed(listing, ordering, records, shared, resubscribe, quiet_ns=quiet_ns, lane=lane)
             case LocalNumbers():
                 published = self._numbered.get(request.ticker)
                 start, numbering = local_resumption(asked, published, has_composite_ids=ordering.has_composite_ids)

@@ -163,7 +163,7 @@ class NumberedTradeFeed(TradeFeed):
     def _open(self, lane: Lane) -> bool:
         if self._numbering.next_number != self._engine.expected:
             return False
-        return self._open_after(lane, self._numbering.seen_until_ns)
+        return self._open_after(lane, self._numbering.repeats_until_ns)
 
     def _drain(self, lane: Lane) -> bool:
         ids = lane.native.trade_ids(lane.symbol)

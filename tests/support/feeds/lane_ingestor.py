@@ -60,7 +60,7 @@ class _Connections(LiveConnections):
         self._on_messages(self.number, [b"ack"], self._clock.wall_ns())
 
     def send_text(self, data):
-        if b"unsubscribe" not in data.lower() and b"subscribe" in data.lower():
+        if b"unsub" not in data.lower() and b"sub" in data.lower():
             self.owes_ack = True
 
     def send_ping(self, number):
@@ -73,26 +73,43 @@ class _Connections(LiveConnections):
 class Ingestor(NullSink, NullForwarder):
     """It is its feed's fast path and log, too."""
 
-    def __init__(self, ticker, kind, *, is_native, is_batched=True, is_in_use=True, own=None, unit=None, exchange=None):
+    def __init__(
+        self,
+        ticker,
+        kind,
+        *,
+        is_native,
+        is_batched=True,
+        is_in_use=True,
+        own=None,
+        unit=None,
+        exchange=None,
+        definition=None,
+        symbol=SYMBOL,
+        start_ns=START_NS,
+    ):
         super().__init__()
         accelerator()
         self.published = []
         self.records = []
         self.counters = Counters()
         self.now_ns = 0
+        self.start_ns = start_ns
         self.lease_end_ns = 2**62
         self.ticker = ticker
         listing = Listing(
             ticker=parse_ticker(ticker),
-            native_symbol=SYMBOL,
-            socket_symbol=SYMBOL,
+            native_symbol=symbol,
+            socket_symbol=symbol,
             status=ListingStatus.ACTIVE,
             price_increment=Decimal("0.01"),
             amount_increment=Decimal("0.00001"),
         )
         listing = listing if unit is None else replace(listing, unit=unit)
-        side = self._side(listing.ticker, kind, own or {})
-        self.dialect = side.dialect
+        name = listing.ticker.exchange
+        side = self.side = self._side(definition or definition_of(name), listing.ticker, kind, own or {})
+        # The name by which `lane_frames` knows its messages.
+        self.dialect = side.dialect if isinstance(side.dialect, str) else side.feed.replace("json", name.lower())
         lanes = ExchangeLanes(side.dialect, side.symbol_of, epoch=EPOCH, sink=self, counters=self.counters)
         self.connections = _Connections(
             "TEST",
@@ -116,10 +133,9 @@ class Ingestor(NullSink, NullForwarder):
         self.agenda.add(ticker, self.feed)
         self.connections.add(listing, self.feed.on_event, sequence=self.feed.newest_sequence)
 
-    def _side(self, ticker, kind, own):
+    def _side(self, definition, ticker, kind, own):
         name = str(ticker).rpartition(".")[2]
         config = IngestorSettings(exchange={name.lower(): own}).config_of(name)
-        definition = definition_of(name)
         open_side = definition.of_segment(definition.segment_of(ticker)).live[kind]
         return open_side(AdapterContext(config, self, lambda _: 0, self.counters), SimpleNamespace())
 
@@ -128,7 +144,8 @@ class Ingestor(NullSink, NullForwarder):
             return ConsecutiveIds(None)
         if isinstance(ordering, LocalNumbers):
             return LocalNumbers(exchange.recent)
-        return BookSync(exchange.snapshot) if isinstance(ordering, BookSync) and ordering.fetch else ordering
+        is_fetched = isinstance(ordering, BookSync) and ordering.fetch
+        return BookSync(exchange.snapshot, evidence=ordering.evidence) if is_fetched else ordering
 
     @property
     def logged(self):
@@ -141,7 +158,7 @@ class Ingestor(NullSink, NullForwarder):
         return found
 
     def wall_ns(self):
-        return START_NS + self.now_ns
+        return self.start_ns + self.now_ns
 
     def monotonic_ns(self):
         return self.now_ns

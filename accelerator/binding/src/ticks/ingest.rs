@@ -1,11 +1,11 @@
-use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList};
+use pyo3::types::{PyBytes, PyDict, PyList};
 use relay_accel_ticks::{
-    self as ticks, BookLane, BookStart, BySymbol, ContractSize, Dialect, Framed, Leads, Outlet, QuoteLane, QuoteLevels,
-    QuoteStart, Read, RingRecords, TradeLane, TradeStart,
+    self as ticks, BookLane, BookStart, BySymbol, ContractSize, Framed, Leads, Outlet, Positions, QuoteLane,
+    QuoteLevels, QuoteStart, Read, RingRecords, TradeLane, TradeStart,
 };
 
+use super::dialect::dialect_of;
 use crate::batch::Batch;
 use crate::books::PriceLevels;
 
@@ -32,9 +32,8 @@ pub(super) struct IngestLanes {
 #[allow(clippy::too_many_arguments, reason = "a lane is opened for every feed and second, and tuples are the cheapest")]
 impl IngestLanes {
     #[new]
-    fn new(dialect: &str, epoch: u64) -> PyResult<Self> {
-        let unknown = || PyValueError::new_err(format!("expected a dialect with a parser, got {dialect:?}"));
-        Ok(Self { lanes: ticks::IngestLanes::new(Dialect::named(dialect).ok_or_else(unknown)?), epoch })
+    fn new(dialect: &Bound<'_, PyAny>, epoch: u64) -> PyResult<Self> {
+        Ok(Self { lanes: ticks::IngestLanes::new(dialect_of(dialect)?), epoch })
     }
 
     #[pyo3(signature = (symbol, ticker, decimals, number, sequence, terms=ALWAYS, seen_until_ns=None, contract=None))]
@@ -70,10 +69,7 @@ impl IngestLanes {
     ) -> bool {
         let outlet = self.outlet(ticker, sequence, terms);
         let ticks::IngestLanes::Quotes(_, lanes) = &mut self.lanes else { return false };
-        let (number, after_sequence, after_ns, newest_ns, leads) = start;
-        let leads = leads.map(leads_of);
-        let next = QuoteStart { decimals, amount_unit, number, after_sequence, after_ns, newest_ns, leads };
-        insert(lanes, symbol, QuoteLane::new(outlet, next))
+        insert(lanes, symbol, QuoteLane::new(outlet, quote_start(decimals, amount_unit, start)))
     }
 
     fn open_book(
@@ -88,18 +84,33 @@ impl IngestLanes {
     ) -> bool {
         let outlet = self.outlet(ticker, sequence, terms);
         let ticks::IngestLanes::Books(_, lanes) = &mut self.lanes else { return false };
-        let (depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, leads) = start;
-        let leads = leads_of(leads);
-        let next =
-            BookStart { depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, safe, leads };
-        insert(lanes, symbol, BookLane::new(outlet, levels.0.clone(), next))
+        insert(lanes, symbol, BookLane::new(outlet, levels.0.clone(), book_start(start, safe)))
+    }
+
+    fn open_book_quotes(
+        &mut self,
+        symbol: &str,
+        ticker: String,
+        levels: &PriceLevels,
+        safe: Pair,
+        sequence: u64,
+        terms: Terms,
+        start: BookNumbers,
+        amount_unit: String,
+        quotes: Option<QuoteNumbers>,
+    ) -> bool {
+        let outlet = self.outlet(ticker, sequence, terms);
+        let ticks::IngestLanes::Books(_, lanes) = &mut self.lanes else { return false };
+        // Such a quote has the decimals of its book.
+        let quotes = quotes.map(|numbers| quote_start((0, 0), amount_unit, numbers));
+        insert(lanes, symbol, BookLane::of_quotes(outlet, levels.0.clone(), book_start(start, safe), quotes))
     }
 
     fn close(&mut self, symbol: &str) {
         self.lanes.close(symbol.as_bytes());
     }
 
-    #[pyo3(signature = (messages, start, received_ns, published_ns, now_ns=0, connection=0, current_from_ns=0, is_prompt=false, publishes_all=true))]
+    #[pyo3(signature = (messages, start, received_ns, published_ns, now_ns=0, connection=0, current_from_ns=0, is_prompt=false, positions=None, publishes_all=true))]
     fn take(
         &mut self,
         messages: &Bound<'_, PyList>,
@@ -110,15 +121,18 @@ impl IngestLanes {
         connection: u64,
         current_from_ns: i64,
         is_prompt: bool,
+        positions: Option<Bound<'_, PyDict>>,
         publishes_all: bool,
     ) -> PyResult<(usize, Batch, i64)> {
         let read = Read { received_ns, published_ns, now_ns, connection, current_from_ns, is_prompt, publishes_all };
+        let positions = SharedPositions(positions);
         let mut out = RingRecords::default();
         let mut index = start;
         let mut newest_ns = 0;
         while index < messages.len() {
             let message = messages.get_item(index)?;
-            let Some(time_ns) = self.lanes.take(message.cast::<PyBytes>()?.as_bytes(), &read, &mut out) else { break };
+            let message = message.cast::<PyBytes>()?.as_bytes();
+            let Some(time_ns) = self.lanes.take(message, &read, &positions, &mut out) else { break };
             newest_ns = newest_ns.max(time_ns);
             index += 1;
         }
@@ -138,14 +152,12 @@ impl IngestLanes {
         self.lanes.flush_steady()
     }
 
-    fn quote_count(&self, symbol: &str) -> u64 {
-        let ticks::IngestLanes::Quotes(_, lanes) = &self.lanes else { return 0 };
-        lanes.get(symbol.as_bytes()).map_or(0, QuoteLane::taken)
+    fn quote_count(&mut self, symbol: &str) -> u64 {
+        self.lanes.quotes(symbol.as_bytes()).map_or(0, |lane| lane.taken())
     }
 
-    fn quote_levels(&self, symbol: &str) -> Option<QuoteLevels> {
-        let ticks::IngestLanes::Quotes(_, lanes) = &self.lanes else { return None };
-        lanes.get(symbol.as_bytes())?.levels()
+    fn quote_levels(&mut self, symbol: &str) -> Option<QuoteLevels> {
+        self.lanes.quotes(symbol.as_bytes())?.levels()
     }
 
     fn book_received_ns(&self, symbol: &str) -> Option<i64> {
@@ -166,8 +178,7 @@ impl IngestLanes {
     }
 
     fn drain_quotes(&mut self, symbol: &str) -> Option<QuoteRun> {
-        let ticks::IngestLanes::Quotes(_, lanes) = &mut self.lanes else { return None };
-        let run = lanes.get_mut(symbol.as_bytes())?.drain()?;
+        let run = self.lanes.quotes(symbol.as_bytes())?.drain()?;
         Some((run.records, run.counts, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of), run.late))
     }
 
@@ -186,6 +197,32 @@ impl IngestLanes {
         let (is_read, connection, lease_end_ns, is_withheld, is_steady) = terms;
         Outlet { ticker, epoch: self.epoch, sequence, is_read, connection, lease_end_ns, is_withheld, is_steady }
     }
+}
+
+/// The dictionary of a connection's protocol, if that has one.
+struct SharedPositions<'py>(Option<Bound<'py, PyDict>>);
+
+impl Positions for SharedPositions<'_> {
+    fn get(&self, ticker: &str) -> Option<i64> {
+        self.0.as_ref()?.get_item(ticker).ok()??.extract().ok()
+    }
+
+    fn set(&self, ticker: &str, position: i64) {
+        if let Some(positions) = &self.0 {
+            positions.set_item(ticker, position).expect("the key is there, since the lane has read it");
+        }
+    }
+}
+
+fn quote_start(decimals: (u8, u8), amount_unit: String, numbers: QuoteNumbers) -> QuoteStart {
+    let (number, after_sequence, after_ns, newest_ns, leads) = numbers;
+    QuoteStart { decimals, amount_unit, number, after_sequence, after_ns, newest_ns, leads: leads.map(leads_of) }
+}
+
+fn book_start(numbers: BookNumbers, safe: Pair) -> BookStart {
+    let (depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, leads) = numbers;
+    let leads = leads_of(leads);
+    BookStart { depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, safe, leads }
 }
 
 /// Returns false if the symbol has a lane.

@@ -1,5 +1,6 @@
 //! `relay_accel._ticks`: the lanes of `relay_accel_ticks`, documented in `_ticks.pyi`.
 
+mod dialect;
 mod fields;
 mod frames;
 mod ingest;

@@ -29,7 +29,7 @@ pub(super) fn quote<'a>(json: &mut Scanner<'a>, time_key: Option<&[u8]>) -> Opti
     let mut quote = Update::<Best<'_>> {
         symbol: b"",
         time_ns: None,
-        sequence: -1,
+        sequence: None,
         previous: None,
         bids: Best::default(),
         asks: Best::default(),
@@ -37,7 +37,7 @@ pub(super) fn quote<'a>(json: &mut Scanner<'a>, time_key: Option<&[u8]>) -> Opti
     data(json, |key, json| {
         match key {
             b"s" => quote.symbol = json.text()?,
-            b"u" => quote.sequence = json.value()?.integer()?,
+            b"u" => quote.sequence = Some(json.value()?.integer()?),
             b"b" => quote.bids.0 = json.text()?,
             b"B" => quote.bids.1 = json.text()?,
             b"a" => quote.asks.0 = json.text()?,
@@ -47,7 +47,7 @@ pub(super) fn quote<'a>(json: &mut Scanner<'a>, time_key: Option<&[u8]>) -> Opti
         }
         Some(())
     })?;
-    let is_whole = quote.sequence >= 0 && quote.time_ns.is_some() == time_key.is_some();
+    let is_whole = quote.sequence.is_some() && quote.time_ns.is_some() == time_key.is_some();
     is_whole.then_some(quote)
 }
 
@@ -77,7 +77,7 @@ pub(super) fn delta<'a, Side>(
         }
         Some(())
     })?;
-    Some(Update { symbol: symbol?, time_ns: Some(time_ns?), sequence: sequence?, previous, bids: bids?, asks: asks? })
+    Some(Update { symbol: symbol?, time_ns: Some(time_ns?), sequence, previous, bids: bids?, asks: asks? })
 }
 
 /// Reads the members of the event in a stream's wrapper.

@@ -1,16 +1,19 @@
 //! The lane of a book's deltas. It continues a run of `relay/model/books/journal.py`.
 //!
 //! After a delta that calls for more than its own row, such as a checkpoint, it declines until it is opened again.
+//! The lane of a feed of quotes applies the deltas in the same way, but gives them to [`BookQuotes`].
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use relay_accel_books::{Level, PART_LEVELS_MAX, PriceLevels};
 
+use super::book_quotes::BookQuotes;
 use super::leads::{Leads, STEP_NS};
 use super::log_batch::{Framed, LogBatch};
-use super::outlet::{Outlet, Read, RingRecords};
+use super::outlet::{Outlet, Positions, Read, RingRecords};
+use super::quotes::{QuoteLane, QuoteStart, Timing};
 use crate::BOOK_TYPE;
-use crate::exchanges::Update;
+use crate::exchanges::{Layout, Update};
 use crate::wire::put_text;
 
 const TOPIC: (&[u8], u8) = (b"|book", BOOK_TYPE);
@@ -23,7 +26,7 @@ pub type SharedLevels = Arc<Mutex<PriceLevels>>;
 /// Where a book stands, and what its next delta may be.
 #[derive(Clone, Copy)]
 pub struct BookStart {
-    /// The depth to which the book is cut; 0 for none.
+    /// The depth to which the book is cut, unless its layout has another; 0 for none.
     pub depth: usize,
     /// The exchange's sequence.
     pub sequence: i64,
@@ -67,6 +70,8 @@ pub struct BookLane {
     /// When the last delta arrived, if there was one since the lane was drained.
     received_ns: Option<i64>,
     is_halted: bool,
+    /// If the feed is one of quotes. The book then has no rows.
+    quotes: Option<BookQuotes>,
 }
 
 impl BookLane {
@@ -75,7 +80,18 @@ impl BookLane {
         let decimals = levels.lock().unwrap_or_else(PoisonError::into_inner).decimals;
         let mut head = Vec::new();
         put_text(1, outlet.ticker.as_bytes(), &mut head);
-        Self { outlet, levels, decimals, next, head, batch: LogBatch::default(), received_ns: None, is_halted: false }
+        let batch = LogBatch::default();
+        Self { outlet, levels, decimals, next, head, batch, received_ns: None, is_halted: false, quotes: None }
+    }
+
+    /// Opens the lane of the quotes that are read off a book. Without `quotes`, it declines each change of them.
+    pub fn of_quotes(outlet: Outlet, levels: SharedLevels, next: BookStart, quotes: Option<QuoteStart>) -> Self {
+        let lane = quotes.map(|start| QuoteLane::new(outlet.clone(), start));
+        Self { quotes: Some(BookQuotes::new(lane)), ..Self::new(outlet, levels, next) }
+    }
+
+    pub(super) fn quotes(&mut self) -> Option<&mut QuoteLane> {
+        self.quotes.as_mut()?.lane.as_mut()
     }
 
     /// Returns what it has accepted since the last call, if anything.
@@ -98,11 +114,30 @@ impl BookLane {
     }
 
     pub(super) fn flush_steady(&mut self) -> Option<(&str, Vec<Framed>)> {
-        (!self.batch.is_empty() && self.is_steady()).then(|| (self.outlet.ticker.as_str(), self.batch.drain()))
+        if !self.is_steady() {
+            return None;
+        }
+        let records = match &mut self.quotes {
+            Some(quotes) => quotes.flush(),
+            None => (!self.batch.is_empty()).then(|| self.batch.drain()),
+        };
+        Some((&self.outlet.ticker, records?))
     }
 
-    pub(super) fn take(&mut self, delta: Update<'_, Vec<Level>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
+    pub(super) fn take(
+        &mut self,
+        mut delta: Update<'_, Vec<Level>>,
+        layout: Option<&Layout>,
+        read: &Read,
+        positions: &dyn Positions,
+        out: &mut RingRecords,
+    ) -> Option<i64> {
         let time_ns = delta.time_ns?;
+        let sequence = delta.sequence?;
+        let is_linked = layout.is_some_and(|layout| layout.is_linked);
+        if is_linked {
+            delta.previous = positions.get(&self.outlet.ticker).filter(|last| *last <= sequence);
+        }
         // Cutting the book to its depth may add a removal for each level.
         let is_one_part = 2 * (delta.bids.len() + delta.asks.len()) <= PART_LEVELS_MAX;
         let is_next = delta.previous == Some(self.next.sequence) && self.is_timely(time_ns, read);
@@ -111,17 +146,32 @@ impl BookLane {
             return None;
         }
         let next = &mut self.next;
+        let depth = layout.map_or(next.depth, |layout| layout.depth);
+        let row_ns = next.row_ns.max(time_ns);
+        let mut changes = [delta.bids, delta.asks];
         let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_cut = next.depth == 0 || (0..2).all(|side| levels.side(side).len() <= next.depth);
-        if !is_cut || levels.apply_changes([delta.bids, delta.asks], next.depth).is_err() {
+        let timing = Timing { time_ns: Some(row_ns), sequence: Some(sequence) };
+        let outcome = match &self.quotes {
+            Some(quotes) => Some(quotes.foresee(&levels, &mut changes, next.safe, timing, read)?),
+            None => None,
+        };
+        let is_cut = depth == 0 || (0..2).all(|side| levels.side(side).len() <= depth);
+        if !is_cut || levels.apply_changes(changes, depth).is_err() {
             return None;
         }
+        if is_linked {
+            positions.set(&self.outlet.ticker, sequence);
+        }
         next.leads.take(time_ns - read.received_ns);
-        next.sequence = delta.sequence;
+        next.sequence = sequence;
         next.number += 1;
-        next.row_ns = next.row_ns.max(time_ns);
-        next.time_ns = next.row_ns;
+        next.row_ns = row_ns;
+        next.time_ns = row_ns;
         self.received_ns = Some(read.received_ns);
+        if let Some((quotes, outcome)) = self.quotes.as_mut().zip(outcome) {
+            quotes.add(&outcome, read, out);
+            return Some(time_ns);
+        }
         let head = [next.row_ns, read.received_ns, next.sequence, next.number].map(|value| Some(value as u64));
         let body = levels.take_delta(&self.head, head).expect("the delta was counted as one part");
         if !self.outlet.is_withheld {

@@ -1,5 +1,6 @@
 //! The ingestor's lanes: parse, check the order, stamp, and collect for the log.
 
+mod book_quotes;
 mod books;
 mod leads;
 mod log_batch;
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 pub use books::{BookLane, BookRun, BookStart, SharedLevels};
 pub use leads::Leads;
 pub use log_batch::Framed;
-pub use outlet::{Outlet, Read, RingRecords};
+pub use outlet::{Outlet, Positions, Read, RingRecords};
 pub use quotes::{QuoteLane, QuoteLevels, QuoteRun, QuoteStart};
 pub use trades::{ContractSize, LogRecord, TradeLane, TradeStart};
 
@@ -27,7 +28,7 @@ pub enum IngestLanes {
     Trades(TradeDialect, BySymbol<TradeLane>),
     /// Of the kind `quote`.
     Quotes(LevelDialect, BySymbol<QuoteLane>),
-    /// Of the kind `book`.
+    /// Of the kind `book`, or of quotes that are read off a book.
     Books(LevelDialect, BySymbol<BookLane>),
 }
 
@@ -47,6 +48,15 @@ impl IngestLanes {
             Self::Trades(_, lanes) => drop(lanes.remove(symbol)),
             Self::Quotes(_, lanes) => drop(lanes.remove(symbol)),
             Self::Books(_, lanes) => drop(lanes.remove(symbol)),
+        }
+    }
+
+    /// Returns the open lane of a symbol's quotes, whether they have a channel or are read off a book.
+    pub fn quotes(&mut self, symbol: &[u8]) -> Option<&mut QuoteLane> {
+        match self {
+            Self::Trades(..) => None,
+            Self::Quotes(_, lanes) => lanes.get_mut(symbol),
+            Self::Books(_, lanes) => lanes.get_mut(symbol)?.quotes(),
         }
     }
 
@@ -92,16 +102,22 @@ impl IngestLanes {
     }
 
     /// Accepts all of a message or nothing. Returns its newest exchange time, 0 if it has none; `None` if declined.
-    pub fn take(&mut self, message: &[u8], read: &Read, out: &mut RingRecords) -> Option<i64> {
+    pub fn take(
+        &mut self,
+        message: &[u8],
+        read: &Read,
+        positions: &dyn Positions,
+        out: &mut RingRecords,
+    ) -> Option<i64> {
         match self {
-            Self::Trades(dialect, lanes) => trades::take(*dialect, lanes, message, read, out),
+            Self::Trades(dialect, lanes) => trades::take(dialect, lanes, message, read, positions, out),
             Self::Quotes(dialect, lanes) => {
                 let quote = dialect.quote(message)?;
                 lanes.get_mut(quote.symbol)?.take(&quote, read, out)
             }
             Self::Books(dialect, lanes) => {
                 let delta = dialect.delta(message, &|symbol| lanes.get(symbol).map(BookLane::decimals))?;
-                lanes.get_mut(delta.symbol)?.take(delta, read, out)
+                lanes.get_mut(delta.symbol)?.take(delta, dialect.layout(), read, positions, out)
             }
         }
     }

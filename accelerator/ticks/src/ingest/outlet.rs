@@ -33,7 +33,16 @@ pub struct RingRecords {
     pub ends: Vec<usize>,
 }
 
+/// The count or sequence of each ticker's last message on a connection. Python's parser reads and writes them too.
+pub trait Positions {
+    /// Returns `None` if the next message need not follow one.
+    fn get(&self, ticker: &str) -> Option<i64>;
+    /// Records a message that a lane has taken.
+    fn set(&self, ticker: &str, position: i64);
+}
+
 /// A lane's topic, and the conditions under which its feed has opened it.
+#[derive(Clone)]
 pub struct Outlet {
     /// `BASE/QUOTE.EXCHANGE`.
     pub ticker: String,

@@ -15,6 +15,13 @@ const LATE_MAX: usize = 10_000;
 /// The bid's price and amount and the ask's, and the decimals of prices and of amounts.
 pub type QuoteLevels = ((i64, i64, i64, i64), (u8, u8));
 
+/// A quote's exchange time and sequence, where it has them.
+#[derive(Clone, Copy)]
+pub(super) struct Timing {
+    pub(super) time_ns: Option<i64>,
+    pub(super) sequence: Option<i64>,
+}
+
 /// Which quote may come next.
 pub struct QuoteStart {
     /// The fewest decimals of prices and of amounts.
@@ -115,22 +122,41 @@ impl QuoteLane {
     }
 
     pub(super) fn take(&mut self, quote: &Update<'_, Best<'_>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
-        let time_ns = quote.time_ns.unwrap_or(read.received_ns);
-        // A withheld quote that has only its time of receipt begins no run, and Python ends one if it was read late.
-        let is_numbered = quote.time_ns.is_some() || !self.outlet.is_withheld || self.next.number != 0;
-        if quote.time_ns.is_none() && self.outlet.is_withheld && is_numbered && !read.is_prompt {
+        let timing = Timing { time_ns: quote.time_ns, sequence: quote.sequence };
+        if !self.admits(timing, read) {
             return None;
         }
-        if !self.outlet.admits_state(read, quote.time_ns) || !self.follows(quote, time_ns, read) {
-            return None;
+        let (bid_price, ask_price, price_decimals) = both(quote.bids.0, quote.asks.0, self.next.decimals.0)?;
+        let (bid_amount, ask_amount, amount_decimals) = both(quote.bids.1, quote.asks.1, self.next.decimals.1)?;
+        self.add(
+            ((bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals)),
+            timing,
+            read,
+            out,
+        );
+        Some(quote.time_ns.unwrap_or(0))
+    }
+
+    pub(super) fn admits(&self, quote: Timing, read: &Read) -> bool {
+        let time_ns = quote.time_ns.unwrap_or(read.received_ns);
+        let is_numbered = self.is_numbered(quote);
+        // Python ends the run of a withheld quote that has only its time of receipt, if that was read late.
+        if quote.time_ns.is_none() && self.outlet.is_withheld && is_numbered && !read.is_prompt {
+            return false;
         }
         if is_numbered && (self.next.number == 0 || time_ns < self.next.newest_ns - STEP_NS) {
-            return None;
+            return false;
         }
+        self.outlet.admits_state(read, quote.time_ns) && self.follows(quote, time_ns, read)
+    }
+
+    /// Numbers, publishes and stores a quote that it [admits](Self::admits).
+    pub(super) fn add(&mut self, levels: QuoteLevels, quote: Timing, read: &Read, out: &mut RingRecords) {
+        let ((bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals)) = levels;
+        let time_ns = quote.time_ns.unwrap_or(read.received_ns);
+        let is_numbered = self.is_numbered(quote);
         let next = &mut self.next;
-        let (bid_price, ask_price, price_decimals) = both(quote.bids.0, quote.asks.0, next.decimals.0)?;
-        let (bid_amount, ask_amount, amount_decimals) = both(quote.bids.1, quote.asks.1, next.decimals.1)?;
-        next.after_sequence = next.after_sequence.map(|_| quote.sequence);
+        next.after_sequence = next.after_sequence.and(quote.sequence);
         next.after_ns = next.after_ns.map(|_| time_ns);
         if let (Some(leads), Some(_)) = (&mut next.leads, quote.time_ns) {
             leads.take(time_ns - read.received_ns);
@@ -144,7 +170,7 @@ impl QuoteLane {
             (2, implicit(time_ns)),
             (3, implicit(received_ns)),
             (4, implicit(next.number)),
-            (5, Some(quote.sequence)),
+            (5, quote.sequence),
             (6, implicit(price_decimals)),
             (7, implicit(amount_decimals)),
             (8, Some(bid_price)),
@@ -156,7 +182,7 @@ impl QuoteLane {
             self.late.push(self.last.clone());
         }
         self.taken += 1;
-        self.levels = ((bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals));
+        self.levels = levels;
         self.last.clear();
         put_text(1, self.outlet.ticker.as_bytes(), &mut self.last);
         put_numbers(fields, &mut self.last);
@@ -169,26 +195,30 @@ impl QuoteLane {
             next.newest_ns = next.newest_ns.max(time_ns);
             self.batch.add(&self.last);
         }
-        Some(quote.time_ns.unwrap_or(0))
     }
 
     pub(super) fn has_passed(&self, quote: &Update<'_, Best<'_>>) -> bool {
         match self.next.after_sequence {
             // Without a run, the first copy came late, and this one may not have.
             _ if self.next.number == 0 => false,
-            Some(sequence) => quote.sequence < sequence,
+            Some(after) => quote.sequence.is_some_and(|sequence| sequence < after),
             None => quote.time_ns.zip(self.next.after_ns).is_some_and(|(time_ns, after_ns)| time_ns < after_ns),
         }
     }
 
-    fn follows(&self, quote: &Update<'_, Best<'_>>, time_ns: i64, read: &Read) -> bool {
+    /// A withheld quote that has only its time of receipt begins no run.
+    fn is_numbered(&self, quote: Timing) -> bool {
+        quote.time_ns.is_some() || !self.outlet.is_withheld || self.next.number != 0
+    }
+
+    fn follows(&self, quote: Timing, time_ns: i64, read: &Read) -> bool {
         let next = &self.next;
         let lead_ns = time_ns - read.received_ns;
         // Python takes a quote without a lead for an undated one.
         let is_timely =
             quote.time_ns.is_none() || (lead_ns != 0 && next.leads.is_some_and(|all| all.is_usual(lead_ns)));
         is_timely
-            && next.after_sequence.is_none_or(|sequence| quote.sequence > sequence)
+            && next.after_sequence.is_none_or(|sequence| quote.sequence > Some(sequence))
             && next.after_ns.is_none_or(|after_ns| time_ns > after_ns)
             && !self.batch.is_full()
             && self.late.len() < LATE_MAX

@@ -2,7 +2,7 @@
 
 use super::BySymbol;
 use super::log_batch::{MESSAGES_MAX, RECORDS_MAX, frame};
-use super::outlet::{Outlet, Read, RingRecords};
+use super::outlet::{Outlet, Positions, Read, RingRecords};
 use crate::exchanges::{Fields, TradeDialect};
 use crate::json::scaled;
 use crate::message::Tick;
@@ -58,14 +58,16 @@ pub struct TradeLane {
 }
 
 pub(super) fn take(
-    dialect: TradeDialect,
+    dialect: &TradeDialect,
     lanes: &mut BySymbol<TradeLane>,
     message: &[u8],
     read: &Read,
+    positions: &dyn Positions,
     out: &mut RingRecords,
 ) -> Option<i64> {
     let mut lanes = Some(lanes);
     let mut found = None;
+    let mut count = None;
     let parsed = dialect.parse(message, |fields| {
         if let Some(lanes) = lanes.take() {
             found = lanes.get_mut(fields.symbol).map(|lane| (lane.pending.len(), lane, fields.symbol));
@@ -74,13 +76,23 @@ pub(super) fn take(
         if fields.symbol != *symbol || *before >= RECORDS_MAX * MESSAGES_MAX || !lane.outlet.admits(read) {
             return None;
         }
-        lane.push(&fields, lane.pending.len() - *before, read)
+        let index = lane.pending.len() - *before;
+        if index == 0 && fields.is_counted {
+            count = Some(positions.get(&lane.outlet.ticker)?);
+        }
+        if let Some(count) = &mut count {
+            *count = count.checked_add(1).filter(|next| fields.sequence == Some(*next))?;
+        }
+        lane.push(&fields, index, read)
     });
     let (before, lane, _) = found?;
     if parsed.is_none() {
         lane.pending.truncate(before);
         lane.ids.truncate(before);
         return None;
+    }
+    if let Some(count) = count {
+        positions.set(&lane.outlet.ticker, count);
     }
     Some(lane.publish(before, read, out))
 }
@@ -137,7 +149,8 @@ impl TradeLane {
         let number = self.next.number + index as i64;
         let time_ns = fields.time_ns?;
         let is_next = match self.next.seen_until_ns {
-            None => fields.number == Some(number),
+            // The rows of a tick batch have no room for the flag of a block trade.
+            None => fields.number == Some(number) && fields.is_block != Some(true),
             Some(seen_until_ns) => time_ns > seen_until_ns && self.is_new(fields.id, time_ns),
         };
         if !is_next {

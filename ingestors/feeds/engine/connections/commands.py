@@ -19,6 +19,7 @@ __all__ = [
     "PollLatest",
     "SendPing",
     "SendText",
+    "positions_of",
 ]
 
 
@@ -49,6 +50,14 @@ class LiveProtocol(Protocol):
         """Return the messages that are due; ``now_ns`` is monotonic."""
 
 
+def positions_of(protocol: LiveProtocol) -> dict[str, int] | None:
+    """Return a protocol's last count or position of each ticker, if it checks the next message against that.
+
+    Lanes take such a message only if they can make the same check, and update the entry.
+    """
+    return getattr(protocol, "positions", None)
+
+
 @dataclass(frozen=True, slots=True)
 class PlanRules:
     """The limits and timeouts of the connection plan, in nanoseconds.
@@ -69,6 +78,7 @@ class PlanRules:
         tracks_freshness: the connections carry states, such as books, which are published only while they are fresh.
         has_local_numbers: the connections carry trades without consecutive ids, so no id reveals a loss.
         has_books: the connections carry the kind "book".
+        has_quotes_from_books: they carry the updates of books, of which only the quotes are wanted.
     """
 
     tickers_max: int = 200
@@ -87,6 +97,7 @@ class PlanRules:
     tracks_freshness: bool = False
     has_local_numbers: bool = False
     has_books: bool = False
+    has_quotes_from_books: bool = False
 
 
 @dataclass(frozen=True, slots=True)

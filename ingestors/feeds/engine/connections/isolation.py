@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ingestors.engine.values import Listing
-from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.connections.commands import LiveProtocol, positions_of
 from ingestors.feeds.engine.values import BadMessage, FeedEvent, LiveLimits
 
 __all__ = ["FaultIsolatingProtocol"]
@@ -18,6 +18,7 @@ class FaultIsolatingProtocol:
 
     def __init__(self, protocol: LiveProtocol, *, bytes_max: int) -> None:
         self._protocol = protocol
+        self.positions = positions_of(protocol)
         self._bytes_max = bytes_max
         self._tickers: dict[str, None] = {}
 

@@ -28,6 +28,7 @@ from ingestors.feeds.engine.connections.commands import (
     PlanCommand,
     PlanRules,
     PollLatest,
+    positions_of,
 )
 from ingestors.feeds.engine.connections.drain import Drain
 from ingestors.feeds.engine.connections.overlap import ConnectionOverlaps
@@ -181,6 +182,11 @@ class ConnectionPlan:
         """Return whether a connection has ended, so that its remaining messages are ignored."""
         return number not in self._connections
 
+    def positions(self, number: int) -> dict[str, int] | None:
+        """Return the positions that a connection's protocol shares with the lanes."""
+        connection = self._connections.get(number)
+        return None if connection is None else positions_of(connection.protocol)
+
     def is_held(self, number: int) -> bool:
         """Return whether a connection's events may have to wait for the connection that it replaces."""
         connection = self._connections.get(number)
@@ -197,7 +203,10 @@ class ConnectionPlan:
         connection = self._connections.get(number)
         if connection is None or connection.replaces is None:
             return False
-        return connection.is_complete and not (self._rules.has_books or self._rules.has_local_numbers)
+        rules = self._rules
+        return connection.is_complete and not (
+            rules.has_books or rules.has_quotes_from_books or rules.has_local_numbers
+        )
 
     def is_valid_for_successors(self, number: int) -> bool:
         """Return whether a replaced connection's states are still valid for feeds that have moved to its successors."""

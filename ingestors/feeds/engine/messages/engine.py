@@ -124,7 +124,7 @@ class MessageEngine:
         """The conditions for a lane to take messages; None if the engine must handle the next one."""
         numbering = self.numbering
         timestamps = self.order.timestamps
-        if timestamps is None or (after := self.order.after) is None or self.heard is None:
+        if timestamps is None or (after := self.order.lane_after) is None or self.heard is None:
             return None
         is_joining = self.joiner.is_at_join_point or self.joiner.is_waiting or self._may_be_mute
         if is_joining or self._is_doubted or numbering.is_undecided or timestamps.is_suspect:

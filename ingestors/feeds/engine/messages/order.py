@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ingestors.feeds.engine.ordering import DistinctEvents, Latest, Merged, Rising, Sequencer
+from ingestors.feeds.engine.ordering import DistinctEvents, InOrder, Latest, Merged, Rising, Sequencer
 from ingestors.feeds.engine.positions import Positioned
 from relay.model.books.validity import TimestampCheck
 
@@ -46,6 +46,11 @@ class MessageOrder:
     def after(self) -> tuple[int | None, int | None] | None:
         """The sequence and the time above which a message is new; None if the strategy needs more than that."""
         return self._sequencer.after if isinstance(self._sequencer, Latest | Rising) else None
+
+    @property
+    def lane_after(self) -> tuple[int | None, int | None] | None:
+        """As :attr:`after`, but also for messages that were ordered already, all of which are new."""
+        return (None, None) if type(self._sequencer) is InOrder else self.after
 
     def check_time(self, message: Any) -> bool | None:
         """Return whether a message's timestamp confirms the previous one; None if it cannot be checked."""

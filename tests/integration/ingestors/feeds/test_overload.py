@@ -37,7 +37,7 @@ from relay.transport.sinks import PublisherSink
 from spark_jobs.runtime.records import record_tables
 from spark_jobs.sink.decode import decode_records
 from tests.integration.ingestors.feeds.test_service import new_log
-from tests.support.exchanges.declared import protocol_maker
+from tests.support.exchanges.declared import lane_layout, protocol_maker
 from tests.support.exchanges.stand_in import in_loop
 from tests.support.feeds.ingestors import no_jitter
 from tests.support.processes import eventually
@@ -111,7 +111,7 @@ class Recorder:
         async def find(_ticker):
             return LISTING
 
-        dialect = "bybit publicTrade" if kind is TICK else "bybit orderbook.1"
+        dialect = lane_layout("BYBIT", kind.name)
         connections = LiveConnections(
             kind.name,
             protocol,
