@@ -180,6 +180,17 @@ def test_the_page_logs_in_with_a_password_and_out_again(web):
         expect(page.locator("#login")).to_be_visible()
 
 
+def test_a_spread_needs_each_of_its_markets_and_a_fetch_of_an_asset_needs_its_role(web, new_user):
+    spread = {"on": "funding_spread", "ticker": "BTC/USDT:USDT.BINANCE,BTC/USDT:USDT.OKX", "price": "1"}
+    narrow = new_user("narrow", tickers=["*.BINANCE"])
+    assert web.post("/api/triggers", json=spread, headers=narrow).status_code == 403
+    blind = new_user("blind", roles=["triggers"])
+    assert web.post("/api/triggers", json=spread | {"ticker": "BTC"}, headers=blind).status_code == 403
+    assert web.get("/api/overview", headers=blind).status_code == 403
+    fetch = {"asset": "BTC", "last": "1h", "fetch": "true"}
+    assert web.get("/api/across", params=fetch, headers=new_user("onlooker", roles=["read"])).status_code == 403
+
+
 def test_the_page_names_its_user_and_asks_for_nothing_that_is_denied(web, new_user):
     new_user("clara", roles=["read"], tickers=[ETH])
     with chromium() as browser:

@@ -132,7 +132,7 @@ def test_the_ranking_of_30_days_leads_to_charts_of_the_fetched_past_in_the_same_
         return name.locator(".swatch").evaluate("swatch => swatch.style.background")
 
     page.goto(f"/assets?view=spreads30d&end={AT}&last=30d")
-    assert cells(page, "BTC")["Paid in all"] == "2.700%"
+    assert cells(page, "BTC")["In 30 days"] == "2.700%"
     color = bybit_color()
     page.get_by_role("link", name="BTC", exact=True).click()
     script = """import('/static/assets/asset.js').then(({charts}) =>

@@ -33,7 +33,7 @@ export function show({ roles }) {
     patch(byId("funding-periods"), periods.map(([name, text]) => link(text, urlWith({ funding_period: name }), name === period)));
     byId("all-assets").setAttribute("href", urlWith({ asset: "", include: "", sort: "", order: "" }));
     patch(byId("asset-views"), Object.entries(VIEWS).map(([name, { title }]) => link(title, urlWith({ view: name }), name === view)));
-    byId("asset-alert").setAttribute("href", `/triggers?${new URLSearchParams({ on: "funding_spread", ticker: asset })}`);
+    byId("asset-alert").setAttribute("href", `/triggers?${new URLSearchParams({ on: "funding_spread", asset })}`);
   });
   for (const part of byId("assets").querySelectorAll(asset ? ".of-all" : ".of-one")) part.setAttribute("hidden", "");
   const isMatrix = !asset && last === undefined;

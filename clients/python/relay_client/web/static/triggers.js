@@ -4,6 +4,7 @@ import { attempt, byId, element, field, fillTable, link, onSubmit, poll } from "
 import { marketOf, momentOf, offerNotifications, onFirings } from "./firings.js";
 import { momentUrl, parameter } from "./location.js";
 import { Format, decimalsOf, fromUnits, grouped, toUnits, typedPrice } from "./numbers.js";
+import { PagedTable } from "./pager.js";
 import { local, seconds } from "./time.js";
 
 /** @param {string} id */
@@ -28,7 +29,7 @@ let events;
 
 /** @param {Session} session */
 export function show({ roles }) {
-  field("alert-ticker").value = parameter("ticker");
+  field("alert-ticker").value = parameter(parameter("on") === "funding_spread" ? "asset" : "ticker");
   if (Object.hasOwn(WATCHED, parameter("on"))) field("alert-on").value = parameter("on");
   field("alert-on").onchange = field("alert-ticker").onchange = () => describeForm(roles.includes("subscribe"));
   describeForm(roles.includes("subscribe"));
@@ -54,9 +55,10 @@ export function show({ roles }) {
     await refresh();
   });
   poll("triggers", 2, refresh);
+  const eventTable = new PagedTable("event-list", eventRow, "No events are stored.");
   poll("events", 2, async () => {
     events = await get("events");
-    fillTable("event-list", events.map(eventRow), "No events are stored.");
+    eventTable.show(events);
     drawFirings();
   });
 }

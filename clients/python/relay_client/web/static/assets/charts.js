@@ -15,7 +15,7 @@ const BAR_SECONDS = 3600;
 /** @type {Kind[]} */
 const KINDS = [
   { name: "price", title: "Price of one coin", text: price, step: 0, height: 4 },
-  { name: "shown_rate", title: "Funding rate: announced, or else last settled", text: rate, step: 1e-6, height: 4 },
+  { name: "shown_rate", title: "Funding rate, announced or settled", text: rate, step: 1e-6, height: 4 },
   { name: "paid_sum", title: "Funding paid, summed", text: paid, step: 1e-5, height: 3 },
   { name: "basis_bps", title: "Basis against spot or index", text: points, step: 0.01, height: 3 },
   { name: "open_interest", title: "Open interest in coins, stacked", text: coins, step: 0.001, height: 4 },
@@ -182,5 +182,5 @@ function describeChange(before, after) {
   /** @param {AssetRow[]} some @param {AssetRow[]} others @param {string} word */
   const only = (some, others, word) => some.filter((row) => others.every((one) => one.ticker !== row.ticker)).map((row) => `${row.exchange} ${word}`);
   const texts = [...only(after, before, "added"), ...only(before, after, "removed")];
-  return texts.length > 2 ? `${texts.length} markets added or removed` : texts.join(", ");
+  return texts.length > 2 ? `${texts.length} markets added or removed` : [...new Set(texts)].join(", ");
 }

@@ -18,7 +18,7 @@ const COLUMNS = [
   { title: "Notes", key: (row) => notes(row) || null, cell: (row) => element("span", { class: "warn" }, notes(row)) },
 ];
 /** @type {import("./table.js").Column<FundingSpread>} */
-const PAID = { title: "Paid in all", key: (row) => row.paid_spread ?? null, cell: ({ paid_spread: sum }) => (typeof sum === "number" ? paid(sum) : "unknown") };
+const PAID = { title: "In 30 days", key: (row) => row.paid_spread ?? null, cell: ({ paid_spread: sum }) => (typeof sum === "number" ? paid(sum) : "unknown") };
 
 /** @param {Record<string, string>} shared @param {import("../code.js").CodePanel} code @param {string} last a span, or empty for one time */
 export function showRanking(shared, code, last) {
