@@ -1,4 +1,5 @@
-"""How much memory does a machine of 2 GB need for ``relay record add --top 100`` on ten exchanges?
+"""How much memory does a machine of 2 GB need for ``relay record add --top 100`` on ten exchanges, and how
+much CPU does ``relay record list`` then take, beside 0.6.0?
 
 ``python -m benchmarks.server.many_assets PORT`` runs the simulation with a hundred further perpetuals on each.
 """
@@ -6,13 +7,15 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import islice, product
 from pathlib import Path
 from string import ascii_uppercase
@@ -21,7 +24,8 @@ from unittest.mock import patch
 import psutil
 
 from benchmarks.platform_process import running_platform, status_of
-from benchmarks.processes import RELAY, endpoint, running, wait_for
+from benchmarks.processes import RELAY, cpu_seconds, endpoint, running, wait_for
+from benchmarks.release import install_release
 from benchmarks.report import Report
 from ingestors.simulation.listings import ALTCOIN_PERPETUALS, MODEL_MARKETS
 from ingestors.simulation.markets import market
@@ -32,6 +36,7 @@ from relay_client import Client
 
 __all__ = ["measure"]
 
+_RELEASE = "b020e08d"
 _ASSETS = 100
 _SECONDS = 180
 _DOLLAR_BY_STAND_IN = {
@@ -62,6 +67,7 @@ def measure(report: Report, folder: Path) -> None:
         peaks.append(_peak_gib(data, _SECONDS))
         report.ratio("GiB for 100 assets on ten exchanges", max(peaks), goal_max=1.6)
         _note_results(report, ports)
+        _compare_lists(report, data, options, folder / "release")
 
 
 @contextmanager
@@ -99,6 +105,42 @@ def _note_results(report: Report, ports: Mapping[str, str]) -> None:
     with Client(request_port=int(ports["request"]), subscribe_port=int(ports["subscribe"])) as client:
         spreads = client.funding_spreads(timeout=300).to_df()["spread"]
     report.notes["100 assets: with a spread of funding"] = int(spreads.notna().sum())
+
+
+def _compare_lists(report: Report, data: Path, options: Sequence[str], release_folder: Path) -> None:
+    """Measure the list of each version's own recordings. The release has one data kind a market, and this three."""
+    current_s = _list_cpu_seconds(data, options, {})
+    report.add("record list", cpu_s=current_s)
+    release = install_release(release_folder, _RELEASE)
+    if release is None:
+        return
+    subprocess.run([*RELAY, "record", "remove", "*", *options], stdout=subprocess.DEVNULL, check=True)
+    adding = [*RELAY, "record", "add", f"--top={_ASSETS}", "--timeout=300", *options]
+    subprocess.run(adding, env=os.environ | release, stdout=subprocess.DEVNULL, check=True)
+    release_s = _list_cpu_seconds(data, options, release)
+    report.add("record list of the release", cpu_s=release_s)
+    report.ratio("CPU of record list to the release's", current_s / release_s, goal_max=0.1)
+
+
+def _list_cpu_seconds(data: Path, options: Sequence[str], version: Mapping[str, str]) -> float:
+    """Return the CPU time of the command and of the reader. A first run warms the reader up."""
+    parts = (read_state(data) or {})["parts"]
+    reader = psutil.Process(next(part["pid"] for part in parts if part["name"] == "reader"))
+    listing = partial(
+        subprocess.run, [*RELAY, "record", "list", *options], env={**os.environ, **version}, capture_output=True
+    )
+    listing()
+    before_s = cpu_seconds(reader) + _children_cpu_seconds()
+    done = listing()
+    # Exit code 1 only says that a recording has stalled.
+    if done.returncode > 1:
+        done.check_returncode()
+    return cpu_seconds(reader) + _children_cpu_seconds() - before_s
+
+
+def _children_cpu_seconds() -> float:
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 def _simulate(port: str) -> None:

@@ -149,10 +149,11 @@ def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest
         return
     if not (entry.notify_user and (Role.PROXY in caller.user.roles or caller.may_notify(entry.notify_user))):
         entry.notify_user = caller.name
-    if live_kinds(entry) or not has_fetched_series(entry):
-        caller.require(Role.SUBSCRIBE)
-    if has_fetched_series(entry) or entry.since:
-        caller.require(Role.SUBMIT)
+    for wanted in [entry, message.of_asset] if message.HasField("of_asset") else [entry]:
+        if live_kinds(wanted) or not has_fetched_series(wanted):
+            caller.require(Role.SUBSCRIBE)
+        if has_fetched_series(wanted) or wanted.since or wanted.starts:
+            caller.require(Role.SUBMIT)
     # A wildcard pattern needs no check here: the manager narrows it to the user's allowed tickers.
     if "*" not in entry.name:
         caller.require_ticker(str(parse_ticker(entry.name)))

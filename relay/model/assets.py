@@ -10,7 +10,16 @@ from relay.model.exchanges import facts_of
 from relay.model.tickers import ASSET_ALIASES, Ticker, parse_ticker, upper_case
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["DOLLARS", "AssetName", "MarketType", "asset_of", "asset_of_market", "checked_asset", "market_type_of"]
+__all__ = [
+    "DOLLARS",
+    "AssetName",
+    "MarketType",
+    "asset_of",
+    "asset_of_market",
+    "checked_asset",
+    "is_asset_name",
+    "market_type_of",
+]
 
 DOLLARS = ("USDT", "USD", "USDC", "FDUSD")
 """Currencies that are near enough to each other to tell two coins apart. No returned price assumes their parity."""
@@ -65,6 +74,11 @@ def checked_asset(text: object, name: str = "asset") -> str:
             f"{name}: expected a name such as BTC or USDT, without an exchange, got {text!a:.80}",
             code=ErrorCode.INVALID_TICKER,
         ) from None
+
+
+def is_asset_name(name: object) -> bool:
+    """Return whether a user's name for markets is meant as an asset: it is neither a ticker nor a pattern."""
+    return isinstance(name, str) and bool(name.strip()) and set(name).isdisjoint("/*.:|")
 
 
 def market_type_of(ticker: Ticker) -> MarketType:

@@ -9,7 +9,7 @@ from typing import Any, overload
 import numpy as np
 import numpy.typing as npt
 
-from relay.model.ranges import Range, subtract
+from relay.model.ranges import Range, intersect, subtract
 from relay.model.scaled import INT64_MAX, INT64_MIN
 
 __all__ = ["RangeArray"]
@@ -89,6 +89,8 @@ class RangeArray(Sequence[Range]):
 
     def inside(self, whole: Range) -> RangeArray:
         """Return the parts of these ranges that lie within ``whole``."""
+        if len(self.starts) == 1:
+            return self._from_ranges(intersect(whole, self))
         starts = np.maximum(self.starts, whole.start_ns)
         return RangeArray(starts, np.minimum(self.ends, min(whole.end_ns, INT64_MAX))).united()
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from string import ascii_lowercase, ascii_uppercase, digits
 
 from relay.errors import PeerError, SettingsError
@@ -22,6 +23,7 @@ __all__ = [
     "Ticker",
     "check_exchange",
     "check_ticker_pattern",
+    "matches_pattern",
     "parse_ticker",
     "typed_ticker",
     "upper_case",
@@ -132,6 +134,11 @@ def check_ticker_pattern(text: str) -> str:
             code=ErrorCode.INVALID_TICKER,
         )
     return text
+
+
+def matches_pattern(ticker: str, pattern: str) -> bool:
+    """Return whether a ticker matches a pattern. One without an exchange, such as ``*/USDT``, matches any."""
+    return fnmatchcase(ticker, pattern) or ("." not in pattern and fnmatchcase(ticker, f"{pattern}.*"))
 
 
 def check_exchange(text: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import operator
 import re
+import time
 from datetime import UTC, date, datetime, timedelta
 from typing import SupportsIndex
 
@@ -12,10 +13,10 @@ from relay.model.periods import SECOND_NS
 from relay.model.times import TimeUnit, check_time_ns, from_unit, parse_iso_ns
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["SpanLike", "TimeLike", "parse_interval_ns", "parse_span_ns", "parse_time_ns"]
+__all__ = ["SpanLike", "TimeLike", "is_span", "parse_bounds_ns", "parse_interval_ns", "parse_span_ns", "parse_time_ns"]
 
-TimeLike = datetime | date | str | SupportsIndex
-"""Aware datetime (pandas Timestamp too), date or ISO text, or an integer whose unit is stated."""
+TimeLike = datetime | date | timedelta | str | SupportsIndex
+"""Aware datetime (pandas Timestamp too), date or ISO text, a span before now, or an integer whose unit is stated."""
 SpanLike = str | timedelta
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -29,19 +30,24 @@ _SHOWN_MAX = 80
 _DIGITS = re.compile(r"[+-]?([0-9]+)(?:\.([0-9]*))?", re.ASCII)
 
 
-def parse_time_ns(value: TimeLike, *, unit: TimeUnit | None = None, what: str = "time") -> int:
+def parse_time_ns(
+    value: TimeLike, *, unit: TimeUnit | None = None, what: str = "time", now_ns: int | None = None
+) -> int:
     """Return the nanoseconds of a time.
 
     Args:
-        value: aware datetime or pandas Timestamp; ISO 8601 text with an offset or ``Z``; a date (midnight UTC); or an
-            integer with ``unit``.
+        value: aware datetime or pandas Timestamp; ISO 8601 text with an offset or ``Z``; a date (midnight UTC); a
+            span such as ``30d``, which means that long ago; or an integer with ``unit``.
         unit: of an integer: ``s``, ``ms``, ``us`` or ``ns``; times of other types have their own.
         what: name of the argument, for the error.
+        now_ns: the time that a span counts back from; by default the clock's.
 
     Raises:
         SettingsError: INVALID_TIME; naive, ambiguous, of an unsupported type, or outside 1985 to 2100.
     """
     try:
+        if isinstance(value, timedelta | str) and is_span(value):
+            return check_time_ns((now_ns or time.time_ns()) - parse_span_ns(value, what=what), what=what)
         if isinstance(value, str):
             return _parse_text(value, what)
         if isinstance(value, datetime):
@@ -51,6 +57,11 @@ def parse_time_ns(value: TimeLike, *, unit: TimeUnit | None = None, what: str = 
         return _integer_to_ns(value, unit, what)
     except PeerError as error:
         raise SettingsError(f"{what}: {error}", code=ErrorCode.INVALID_TIME) from error
+
+
+def is_span(value: object) -> bool:
+    """Return whether an argument has the form of a span, and not of a point in time."""
+    return isinstance(value, timedelta) or (isinstance(value, str) and _SPAN.fullmatch(value.strip()) is not None)
 
 
 def parse_span_ns(text: SpanLike, *, what: str = "last") -> int:
@@ -68,6 +79,29 @@ def parse_span_ns(text: SpanLike, *, what: str = "last") -> int:
             f"{what}: expected a span such as 15m, 1h, 7d, of 1s to {_SPAN_SECONDS_MAX // 86_400}d, got {text!a:.80}"
         )
     return span_s * SECOND_NS
+
+
+def parse_bounds_ns(
+    start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, *, now_ns: int, prefix: str = ""
+) -> tuple[int | None, int | None]:
+    """Return the start and the end of a range that may be open on either side.
+
+    Args:
+        last: instead of ``start``: this long before the end, or before now.
+        prefix: of the arguments' names in an error, such as ``--``.
+
+    Raises:
+        SettingsError: INVALID_TIME, or INVALID_RANGE if both ``start`` and ``last`` are given.
+    """
+    if start is not None and last is not None:
+        raise SettingsError(
+            f"expected either {prefix}start or {prefix}last, got both; leave one out", code=ErrorCode.INVALID_RANGE
+        )
+    end_ns = None if end is None else parse_time_ns(end, what=f"{prefix}end", now_ns=now_ns)
+    if last is not None:
+        return max(0, (end_ns or now_ns) - parse_span_ns(last, what=f"{prefix}last")), end_ns
+    start_ns = None if start is None else parse_time_ns(start, what=f"{prefix}start", now_ns=now_ns)
+    return start_ns, end_ns
 
 
 def parse_interval_ns(every: SpanLike) -> int:

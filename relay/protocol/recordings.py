@@ -27,6 +27,7 @@ __all__ = [
     "STARTING_NS",
     "changed_channel",
     "checked_recording",
+    "checked_series",
     "has_fetched_series",
     "is_market_ended_notice",
     "is_no_history_error",
@@ -100,11 +101,16 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
         PeerError: with the code of the first field that is wrong.
     """
     name = check_ticker_pattern(entry.name)
-    kinds = sorted({series_kind(kind).name for kind in entry.kinds})
-    periods = sorted(set(entry.periods))
-    for kind in kinds:
+    for kind in sorted({series_kind(kind).name for kind in entry.kinds}):
         if fault := market_fault(name, kind):
             raise PeerError(fault, code=ErrorCode.INVALID_TOPIC)
+    return checked_series(entry, name, now_ns=now_ns)
+
+
+def checked_series(entry: Recording, name: str, *, now_ns: int) -> Recording:
+    """Like :func:`checked_recording`, for a name that has been checked."""
+    kinds = sorted({series_kind(kind).name for kind in entry.kinds})
+    periods = sorted(set(entry.periods))
     if len(periods) > WANTED_PERIODS_MAX:
         raise PeerError(
             f"expected at most {WANTED_PERIODS_MAX} periods, got {len(periods)}", code=ErrorCode.INVALID_PERIOD
@@ -112,7 +118,9 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
     for period in periods:
         check_period(period)
     if entry.since:
-        _check_since(entry.since, periods, now_ns=now_ns)
+        _check_since(
+            entry.since, [one for one in periods if series_since_ns(entry, BARS, one) == entry.since], now_ns=now_ns
+        )
     if entry.notify_user:
         check_user(entry.notify_user)
     checked = Recording(
@@ -125,6 +133,12 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
         notify_user=entry.notify_user,
         standby=entry.standby,
     )
+    if entry.starts:
+        since = {series: series_since_ns(entry, *series) for series in recorded_series(checked)}
+        for (_, period), since_ns in since.items():
+            if since_ns:
+                _check_since(since_ns, [period] if period else [], now_ns=now_ns)
+        set_series_since(checked, since)
     if checked.standby and not live_kinds(checked):
         raise PeerError(
             "expected a kind with a live feed for a standby, got only data that is fetched; add one, such as trades",

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from fnmatch import fnmatchcase
 from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from relay.errors import PeerError, SettingsError
 from relay.model.kinds.registry import kind_word
 from relay.model.ranges import Range
+from relay.model.tickers import matches_pattern
 from relay.protocol.codes import ErrorCode
 from relay_client.common.arguments import canonical_kind_name, checked_pattern, items
 from relay_client.common.flow import Flow
@@ -29,6 +29,7 @@ __all__ = [
     "accept_multiple_tickers",
     "expand_tickers",
     "expand_topics",
+    "given_names",
     "is_list_or_pattern",
     "map_results",
 ]
@@ -85,6 +86,14 @@ def is_list_or_pattern(tickers: object) -> bool:
     )
 
 
+def given_names(tickers: str | Iterable[str]) -> list[str]:
+    """Return the names in an argument that is one name or a list of them."""
+    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers, code=ErrorCode.INVALID_TICKER)
+    if not given:
+        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
+    return given
+
+
 def expand_tickers(
     context: ClientContext,
     tickers: str | Iterable[str],
@@ -99,11 +108,8 @@ def expand_tickers(
     Raises:
         PeerError: UNKNOWN_SYMBOL; a pattern matches nothing.
     """
-    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers, code=ErrorCode.INVALID_TICKER)
-    if not given:
-        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
     found: list[str] = []
-    for pattern in [checked_pattern(one) for one in given]:
+    for pattern in [checked_pattern(one) for one in given_names(tickers)]:
         if "*" not in pattern:
             matches = [pattern]
         elif kind is None:
@@ -182,9 +188,9 @@ def _listed_tickers(context: ClientContext, pattern: str, timeout_s: float | Non
         limit=_LISTED_MAX,
         timeout_s=timeout_s,
     )
-    if markets.error is not None and not any(_matches(one.ticker, pattern) for one in markets):
+    if markets.error is not None and not any(matches_pattern(one.ticker, pattern) for one in markets):
         raise markets.error
-    return [one.ticker for one in markets if one.status == "ACTIVE" and _matches(one.ticker, pattern)]
+    return [one.ticker for one in markets if one.status == "ACTIVE" and matches_pattern(one.ticker, pattern)]
 
 
 def _stored_tickers(
@@ -195,8 +201,3 @@ def _stored_tickers(
         lambda tables: tables.inventory(wide, kind=kind, since_ns=since_ns), timeout_s=timeout_s
     )
     return [one.ticker for one in series if period_seconds is None or period_seconds % one.period_seconds == 0]
-
-
-def _matches(ticker: str, pattern: str) -> bool:
-    """Return whether a ticker matches a pattern. One without an exchange, such as ``*/USDT``, matches any."""
-    return fnmatchcase(ticker, pattern) or ("." not in pattern and fnmatchcase(ticker, f"{pattern}.*"))

@@ -12,6 +12,7 @@ from relay.errors import PeerError, RelayError
 from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
 from relay.manager.engine.exchange_schedule import is_due
 from relay.manager.engine.model import Job, JobKind, Route
+from relay.manager.recordings.engine.asset_recordings import MarketsByAsset, markets_by_asset
 from relay.manager.recordings.engine.backfills import Backfill, unfinished_backfills
 from relay.manager.recordings.engine.change_notices import ChangeNotices
 from relay.manager.recordings.engine.listings import first_listings, since_listing
@@ -41,6 +42,7 @@ __all__ = ["Recorder", "RecorderReads"]
 _log = structlog.get_logger(__name__)
 _READ_EVERY_NS = 60 * SECOND_NS
 _READ_SOON_NS = 2 * SECOND_NS
+_QUICK_READ_ENTRIES_MAX = 100
 _CHECK_EVERY_NS = 5 * SECOND_NS
 _CHECK_EVERY_NS_MAX = 10 * SECOND_NS
 _CHECK_NS_PER_PROBLEM = SECOND_NS // 200
@@ -48,7 +50,7 @@ _CHECK_NS_PER_PROBLEM = SECOND_NS // 200
 _COMPARE_EVERY_NS = 20 * SECOND_NS
 _LISTINGS_EVERY_NS = HOUR_NS
 _POLL_EVERY_NS = 60 * SECOND_NS
-"""How often the exchanges of a pattern are asked for new markets."""
+"""How often the exchanges of a pattern or an asset are asked for new markets."""
 _LIST_ARRIVAL_NS = 30 * SECOND_NS
 """For this long after a fetch of markets, the table is read often, until it has changed."""
 _LOGGED_AS = {
@@ -69,6 +71,7 @@ class RecorderReads:
 
     Attributes:
         listed_ns: by ticker, the first listing time that the exchange has stated, as of the last :meth:`markets`.
+        by_asset: the traded markets of each asset, likewise.
     """
 
     def __init__(self, task_queue: SerialQueue, open_tables: Callable[[], TableReader]) -> None:
@@ -78,6 +81,7 @@ class RecorderReads:
         self._markets: tuple[ActiveMarkets, EndedMarkets] = {}, {}
         self._markets_snapshot_id = 0
         self.listed_ns: Mapping[str, int] = {}
+        self.by_asset: MarketsByAsset = {}
 
     def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
         tables = self._table_reader()
@@ -88,6 +92,7 @@ class RecorderReads:
             # The list has only each symbol's present life, so the first states are read too.
             self.listed_ns = first_listings([*listed, *tables.markets_at(TIME_NS_MAX)])
         self._markets_snapshot_id = snapshot_id
+        self.by_asset = markets_by_asset(listed)
         # An alias would record the same trades a second time.
         markets = [one for one in listed if not one.alias_of]
         active = {
@@ -168,6 +173,7 @@ class Recorder:
         self._lost_time = LostTimeNotifier(reconciler.interruptions)
         self._losses_due_ns = 0
         self._unsaved: set[str] = set()
+        self._are_listings_unchecked = False
         self._fetch_symbols = fetch_symbols
         self._poll_symbols = poll_symbols
         self._poll_due_ns = now_ns + _POLL_EVERY_NS
@@ -194,9 +200,9 @@ class Recorder:
             if request.action == RecordingRequest.LIST:
                 entries = self.recordings.find(asked.name, asked.owner_mark)[request.offset :]
             elif request.action == RecordingRequest.ADD:
-                entry, saved = self.recordings.add(asked, now_ns=now_ns)
+                of_asset = request.of_asset if request.HasField("of_asset") else None
+                entry, commands = self.recordings.add(asked, now_ns=now_ns, of_asset=of_asset)
                 entries = [entry]
-                commands = [saved]
             elif request.action == RecordingRequest.REMOVE:
                 entries, commands = self.recordings.remove(asked.name, asked.owner_mark)
                 commands += self.cancel_unwanted(entries, now_ns=now_ns)
@@ -206,7 +212,7 @@ class Recorder:
             refusal = SubmitResponse(status=SubmitResponse.INVALID, error_code=error.code, error_message=str(error))
             return [SendReply(routing, refusal)]
         if commands:
-            self._on_changed(entries if request.action == RecordingRequest.ADD else [])
+            self._on_changed(entries if request.action == RecordingRequest.ADD else [], now_ns)
         return [*commands, SendReply(routing, self._build_reply_page(request, entries, now_ns))]
 
     def backfills(self, jobs: Iterable[Job], owner_mark: str) -> list[Backfill]:
@@ -220,23 +226,26 @@ class Recorder:
             recording = backfill.entry.recording
             set_series_since(recording, since_by_series(recording) | {(backfill.kind, backfill.period_seconds): 0})
             entries[backfill.entry.key] = backfill.entry
-        self._on_changed([])
+        self._on_changed([], now_ns)
         return [*map(RecordingEntry.saved, entries.values()), *self.cancel_unwanted(entries.values(), now_ns=now_ns)]
 
     def cancel_unwanted(self, former: Iterable[RecordingEntry], *, now_ns: int) -> list[Command]:
         """Cancel the jobs of recordings that were removed or changed, unless a present recording requires them."""
         return self._reconciler.cancel_unwanted(list(former), self.recordings.entries.values(), now_ns=now_ns)
 
-    def _on_changed(self, added: Iterable[RecordingEntry]) -> None:
+    def _on_changed(self, added: Sequence[RecordingEntry], now_ns: int) -> None:
         self._version = self._version + 1
-        self._read_due_ns = 0
-        self.recordings.resolve(self._markets, self._ended)
+        # The next change would discard the read, so a long one waits until a series of changes has ended.
+        is_long = len(self.recordings.entries) > _QUICK_READ_ENTRIES_MAX
+        self._read_due_ns = now_ns + _READ_SOON_NS if is_long else 0
+        self.recordings.resolve(self._markets, self._ended, added)
         self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
 
     def tick(self, now_ns: int) -> list[Command]:
         """Start the reads and the jobs that are due."""
         if not self.recordings.entries:
             return []
+        commands = self._add_new_listings(now_ns)
         is_busy = self._reads.task_queue.tasks or self._reconciler.is_busy
         if not is_busy and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
             self._read_due_ns = now_ns + _READ_EVERY_NS
@@ -244,12 +253,12 @@ class Recorder:
         if now_ns >= self._compare_due_ns:
             self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
             self._check_samples_stored(now_ns)
-        commands = self._reconciler.start(now_ns)
+        commands += self._reconciler.start(now_ns)
         for exchange in sorted(self._take_due_listings(now_ns)):
             commands += self._fetch_symbols(exchange, now_ns)
         if is_due(self._poll_due_ns, now_ns=now_ns, most_ns=_POLL_EVERY_NS):
             self._poll_due_ns = now_ns + _POLL_EVERY_NS
-            for exchange in sorted(self._exchanges_of_patterns()):
+            for exchange in sorted(self._followed_exchanges()):
                 commands += self._poll_symbols(exchange, now_ns)
         return commands
 
@@ -303,7 +312,21 @@ class Recorder:
         if end.evidence is not None:
             self._reconciler.ended(end.job, end.evidence, now_ns=now_ns)
 
-    def _exchanges_of_patterns(self) -> set[str]:
+    def _add_new_listings(self, now_ns: int) -> list[Command]:
+        if not (self._are_listings_unchecked and self.recordings.assets):
+            return []
+        self._are_listings_unchecked = False
+        entries, commands = self.recordings.add_new_listings(self._reads.by_asset, now_ns=now_ns)
+        for entry in entries:
+            _log.info("listing_recorded", asset=entry.recording.asset, ticker=entry.recording.name)
+        if entries:
+            self._on_changed(entries, now_ns)
+        return commands
+
+    def _followed_exchanges(self) -> set[str]:
+        """Return the exchanges on which a new listing may belong to a pattern or to an asset."""
+        if self.recordings.assets:
+            return set(self.recordings.exchanges_of("*"))
         names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
         return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
 
@@ -361,6 +384,7 @@ class Recorder:
             else:
                 self._list_awaited_until_ns = 0
             self._markets = active or None
+            self._are_listings_unchecked = True
         self.recordings.resolve(self._markets, self._ended)
         # A new platform stores the markets of one exchange after the other, some seconds after it has fetched them.
         stored = {ticker.rpartition(".")[2] for ticker in self._markets or ()}

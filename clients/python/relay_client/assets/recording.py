@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from decimal import Decimal
@@ -10,20 +9,14 @@ from functools import partial
 from typing import NamedTuple
 
 from relay.errors import PeerError, RetryableError
-from relay.model.assets import DOLLARS, asset_of_market, checked_asset, market_type_of
-from relay.model.exchanges import facts_of
-from relay.model.kinds.feeds import market_fault
-from relay.model.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION, QUOTE, TICK
-from relay.model.periods import DAY_NS, HOUR_SECONDS, align_down_ns
-from relay.model.ranges import Range
-from relay.model.tickers import parse_ticker
-from relay.model.venues import usual_unit
+from relay.model.assets import DOLLARS, asset_of, asset_of_market, checked_asset
+from relay.model.exchanges import EXCHANGES
+from relay.model.kinds.registry import DERIVATIVE, LIQUIDATION, QUOTE, TICK
+from relay.protocol.asset_recordings import is_asset_market, served_kinds
 from relay.protocol.codes import ErrorCode
-from relay.protocol.v1.request_pb2 import SubmitHistoricalRequest
 from relay_client.common.flow import Flow
-from relay_client.connection.context import ClientContext, wait_for_reply
+from relay_client.connection.context import ClientContext
 from relay_client.market_flows import find_symbols, read_statistics
-from relay_client.stored.requests import new_request
 from relay_client.values.symbols import Symbol, SymbolList
 
 __all__ = [
@@ -32,15 +25,15 @@ __all__ = [
     "MarketChoice",
     "choose_asset",
     "choose_top",
-    "is_asset_name",
     "listed_tickers",
-    "request_unit_evidence",
+    "refresh_market_lists",
 ]
 
 ASSET_KINDS = (TICK.name, QUOTE.name, DERIVATIVE.name, LIQUIDATION.name)
 TOP_KINDS = (DERIVATIVE.name,)
 """Prices, funding and open interest. The quotes of a hundred assets would be too many for a small server."""
 _MARKETS_MAX = 10_000
+_NO_MARKET = "//"
 
 
 class MarketChoice(NamedTuple):
@@ -55,31 +48,36 @@ class MarketChoice(NamedTuple):
     notices: list[str]
 
 
-def is_asset_name(name: str) -> bool:
-    """Return whether a name is neither a ticker nor a pattern."""
-    return set(name).isdisjoint("/*.:")
-
-
 def choose_asset(
     context: ClientContext, name: str, kinds: Sequence[str], timeout_s: float | None
 ) -> Flow[MarketChoice]:
     """Choose an asset's spot markets and perpetuals in dollars, on all served exchanges."""
     asset = checked_asset(name)
-    found = yield from _search(context, timeout_s, text=asset)
     served: list[Symbol] = []
-    for exchange in sorted({market.exchange for market in found}):
-        served += yield from _served_markets(context, timeout_s, exchange, text=asset)
+    notices = []
+    for text in _search_texts(asset):
+        found = yield from _search(context, timeout_s, text=text)
+        if found.error:
+            notices.append(str(found.error))
+        for exchange in sorted({market.exchange for market in found}):
+            served += yield from _served_markets(context, timeout_s, exchange, text=text)
     if not (chosen := _kinds_by_asset(served, kinds).get(asset)):
         raise PeerError(
             f"expected a ticker such as BTC/USDT.BINANCE, or an asset that has these kinds against {', '.join(DOLLARS)}"
             f", got {asset}; `relay symbols {asset} --contracts` searches the markets",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )
-    return MarketChoice({asset: chosen}, [str(found.error)] if found.error else [])
+    return MarketChoice({asset: chosen}, list(dict.fromkeys(notices)))
 
 
-def choose_top(context: ClientContext, count: int, kinds: Sequence[str], timeout_s: float | None) -> Flow[MarketChoice]:
-    """Choose the markets of the assets with the largest volume in 24 hours, summed over all served exchanges."""
+def choose_top(
+    context: ClientContext, count: int, kinds: Sequence[str], timeout_s: float | None, *, also: Sequence[str] = ()
+) -> Flow[MarketChoice]:
+    """Choose the markets of the assets with the largest volume in 24 hours, summed over all served exchanges.
+
+    Args:
+        also: further kinds to record, which alone do not make an asset eligible.
+    """
     markets: dict[str, Symbol] = {}
     volumes: defaultdict[str, Decimal] = defaultdict(Decimal)
     # One reply cannot hold the markets of all exchanges, and every exchange lists BTC.
@@ -105,29 +103,38 @@ def choose_top(context: ClientContext, count: int, kinds: Sequence[str], timeout
         raise PeerError(
             f"expected traded markets with these kinds, found none; {advice}", code=ErrorCode.UNKNOWN_SYMBOL
         )
-    return MarketChoice({asset: recordable[asset] for asset in ranked[:count]}, notices)
+    chosen = _kinds_by_asset(markets.values(), [*kinds, *also])
+    return MarketChoice({asset: chosen[asset] for asset in ranked[:count]}, notices)
 
 
 def listed_tickers(context: ClientContext, name: str, timeout_s: float | None) -> Flow[set[str]]:
     """Return all tickers that have an asset's name, also delisted ones."""
     asset = checked_asset(name)
-    found = yield from _search(context, timeout_s, text=asset)
+    found: list[Symbol] = []
+    for text in _search_texts(asset):
+        found += yield from _search(context, timeout_s, text=text)
     return {market.ticker for market in found if _asset(market) == asset}
 
 
-def request_unit_evidence(context: ClientContext, contract: str, timeout_s: float | None) -> Flow[None]:
-    """Submit the fetches that check a contract's size and give its funding interval, where those are in doubt."""
-    name = parse_ticker(contract)
-    now_ns = time.time_ns()
-    hour_ns = align_down_ns(now_ns, HOUR_SECONDS)
-    requests = []
-    if usual_unit(name) is None:
-        requests.append(new_request(context, contract, Range(hour_ns - DAY_NS, hour_ns), period_seconds=HOUR_SECONDS))
-    if not facts_of(name.exchange).states_funding_interval:
-        span = Range(hour_ns - DAY_NS, now_ns)
-        requests.append(new_request(context, contract, span, type=SubmitHistoricalRequest.PAST, kind=FUNDING.name))
-    for request in requests:
-        yield from wait_for_reply(context.ask(request, timeout_s), context.session)
+def refresh_market_lists(context: ClientContext, timeout_s: float | None) -> Flow[list[str]]:
+    """Fetch every exchange's list of markets, and wait until all are stored. Return why some may be missing.
+
+    A search is answered as soon as anything matches, so a new server would seem to have only its fastest exchanges.
+    One that matches nothing waits for all of them.
+    """
+    try:
+        yield from find_symbols(
+            context, ticker="", exchange="", text=_NO_MARKET, refresh=True, contracts=True, limit=1, timeout_s=timeout_s
+        )
+    except (PeerError, RetryableError) as error:
+        return [f"markets may be missing, and are added when their lists arrive: {error}"]
+    return []
+
+
+def _search_texts(asset: str) -> list[str]:
+    """Return an asset's name, and those of its names at single exchanges that a search for it would not find."""
+    aliases = (pair for facts in EXCHANGES.values() for pair in {**facts.assets, **facts.contract_assets}.items())
+    return [asset, *sorted({base for base, usual in aliases if asset_of(usual).asset == asset and asset not in base})]
 
 
 def _search(context: ClientContext, timeout_s: float | None, *, text: str = "", exchange: str = "") -> Flow[SymbolList]:
@@ -155,9 +162,7 @@ def _asset(market: Symbol) -> str:
 def _kinds_by_asset(markets: Iterable[Symbol], kinds: Sequence[str]) -> dict[str, dict[str, list[str]]]:
     found: dict[str, dict[str, list[str]]] = {}
     for market in markets:
-        name = parse_ticker(market.ticker)
-        is_compared = name.quote in DOLLARS and market_type_of(name) in ("spot", "perpetual")
-        served = [kind for kind in kinds if kind not in dict(market.unserved) and not market_fault(market.ticker, kind)]
-        if is_compared and served and market.status == "ACTIVE" and not market.alias_of:
+        served = served_kinds(market.ticker, kinds, dict(market.unserved))
+        if served and is_asset_market(market.ticker) and market.status == "ACTIVE" and not market.alias_of:
             found.setdefault(_asset(market), {})[market.ticker] = served
     return found

@@ -35,9 +35,9 @@ def parse_range(
             + ("neither" if start is None else "both; leave one out"),
             code=ErrorCode.INVALID_RANGE,
         )
-    end_ns = now_ns if end is None else parse_time_ns(end, unit=unit, what="end")
+    end_ns = now_ns if end is None else parse_time_ns(end, unit=unit, what="end", now_ns=now_ns)
     if start is not None:
-        start_ns = parse_time_ns(start, unit=unit, what="start")
+        start_ns = parse_time_ns(start, unit=unit, what="start", now_ns=now_ns)
     else:
         start_ns = end_ns - parse_span_ns("" if last is None else last)
         try:

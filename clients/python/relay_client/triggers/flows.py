@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 from relay.access.owners import owned_id
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.model.kinds.feeds import feed_fault
+from relay.model.time_arguments import is_span, parse_span_ns
 from relay.model.times import TimeUnit
 from relay.patterns.compile import PatternError, check_registration
 from relay.patterns.series import unsupported_series_reason
@@ -321,6 +322,8 @@ def _expiry_ns(expires: TimeLike | timedelta, unit: TimeUnit | None) -> int:
         if microseconds <= 0:
             raise SettingsError(f"expected expires in the future, got {expires}", code=ErrorCode.INVALID_TIME)
         return time.time_ns() + microseconds * 1_000
+    if is_span(expires):
+        return time.time_ns() + parse_span_ns(str(expires), what="expires")
     return parse_time_ns(expires, unit=unit, what="expires")
 
 

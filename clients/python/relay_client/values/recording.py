@@ -113,6 +113,8 @@ class Recording:
         feeds_without_standby: how many of them have none now.
         additions: the kind, period in seconds and time of each series that it has gained after ``added_at``.
         starts: the same for each series that does not reach back to ``since``, with its own time or None.
+        asset: the asset with which this market was added, if any.
+        unserved: the fetched kinds of such a market that its exchange has turned out not to serve.
     """
 
     name: str
@@ -133,6 +135,8 @@ class Recording:
     feeds_without_standby: int = 0
     additions: tuple[tuple[str, int, datetime], ...] = ()
     starts: tuple[tuple[str, int, datetime | None], ...] = ()
+    asset: str = ""
+    unserved: tuple[str, ...] = ()
 
     def added_at_of(self, kind: str, period_seconds: int = 0) -> datetime:
         """Return when a data kind was added to it. Bars have the kind "ohlc" and a period."""
@@ -178,6 +182,8 @@ class Recording:
             state.feeds_without_standby,
             tuple((one.kind, one.period_seconds, from_ns(one.added_at)) for one in entry.additions),
             tuple((one.kind, one.period_seconds, from_ns(one.since) if one.since else None) for one in entry.starts),
+            entry.asset,
+            tuple(state.holes.unserved_kinds),
         )
 
     @property

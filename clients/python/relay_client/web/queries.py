@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -21,9 +21,12 @@ from relay_client.web.encoding import Format
 from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 
 __all__ = [
+    "NAMES_HELP",
+    "NAMES_MAX",
     "BarSpan",
     "BarsQuery",
     "KindSpan",
+    "MarketName",
     "MomentQuery",
     "RecordsQuery",
     "SeriesQuery",
@@ -35,6 +38,9 @@ __all__ = [
     "stored_count",
 ]
 
+MarketName = Annotated[str, Field(min_length=1, max_length=200)]
+NAMES_MAX = 100
+NAMES_HELP = "A ticker, a pattern with * or an asset; may be repeated"
 _ROW_TIMES_MAX = 86_400
 
 

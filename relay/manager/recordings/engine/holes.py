@@ -117,6 +117,16 @@ class SeriesHoles:
         return bool(self._missing)
 
     @property
+    def is_unserved(self) -> bool:
+        """Whether it is a fetched kind of an asset's market, and the exchange has answered that it has none."""
+        return (
+            self.required.is_optional
+            and not self.series.is_live
+            and not self.series.period_seconds
+            and self._has_no_source
+        )
+
+    @property
     def is_fetching(self) -> bool:
         return any(one.is_due for one in self._fetches.values())
 
@@ -341,8 +351,8 @@ class SeriesHoles:
 
     @property
     def _needs_source(self) -> bool:
-        """Whether the series is still growing and gets rows only from fetches."""
-        return not self.series.is_live and not self.required.has_ended
+        """Whether the series was asked for by name, is still growing, and gets rows only from fetches."""
+        return not (self.series.is_live or self.required.has_ended or self.required.is_optional)
 
     def _pause_after_failure(self, failure: UnfilledRange | None, now_ns: int) -> None:
         """Pause the series after a failed fetch.

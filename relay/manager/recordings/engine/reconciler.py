@@ -362,7 +362,9 @@ class Reconciler:
     def holes_of(self, entry: RecordingEntry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
         report = RecordingHoles(compared_at=self.compared_ns if self._all_compared_ns else 0)
-        known = self._series_with_holes(entry)
+        known = list(self._series_with_holes(entry))
+        report.unserved_kinds.extend(sorted({one.series.kind for one in known if one.is_unserved}))
+        known = [one for one in known if not one.is_unserved]
         summaries = [(holes.series, holes.summary(required_start_ns(entry, holes.series))) for holes in known]
         for state in HoleState:
             own = [(series, summary[state]) for series, summary in summaries if state in summary]

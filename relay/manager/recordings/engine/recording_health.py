@@ -188,6 +188,8 @@ class RecordingHealth:
 
     def _tickers_to_check(self, entry: RecordingEntry, now_ns: int) -> list[str]:
         """Return the tickers of a recording that may have a problem, so that the healthy ones need no check."""
+        if len(entry.tickers) == 1:
+            return entry.tickers
         feeds = self._feeds.troubled(entry.feeds) | (entry.feeds & self._sink.overdue(now_ns))
         tickers = {split_feed(feed)[0] for feed in feeds}
         tickers.update(series.ticker for series in self._fetch_failures)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from itertools import accumulate, product
@@ -15,6 +16,13 @@ from relay.manager.engine.commands import Command, DropRecording, SaveRecording
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.manager.feeds.engine.feed_shares import is_limited_to_share, is_within_share
+from relay.manager.recordings.engine.asset_recordings import (
+    AssetRecordings,
+    MarketsByAsset,
+    is_of_whole_asset,
+    recording_of_listing,
+)
+from relay.manager.recordings.engine.extension import carry_over_state, extended, recording_key
 from relay.model.contracts import matches_market
 from relay.model.kinds.feeds import unserved_text
 from relay.protocol.codes import ErrorCode
@@ -24,13 +32,9 @@ from relay.protocol.recordings import (
     checked_recording,
     has_fetched_series,
     live_kinds,
-    recorded_series,
-    series_added_ns,
-    set_series_since,
-    since_by_series,
 )
 from relay.protocol.topics import feed_name, split_feed
-from relay.protocol.v1.recording_pb2 import Recording, RecordingAddition
+from relay.protocol.v1.recording_pb2 import Recording
 
 __all__ = ["ActiveMarkets", "EndedMarkets", "RecordingEntry", "RecordingList"]
 
@@ -71,7 +75,7 @@ class RecordingEntry:
 
     @property
     def key(self) -> str:
-        return _recording_key(self.recording)
+        return recording_key(self.recording)
 
     def saved(self) -> SaveRecording:
         """Return the command that stores it."""
@@ -101,7 +105,13 @@ class RecordingList:
         self._running = frozenset(map(split_feed, running))
         self._exchanges = exchanges
         self._quotas = quotas
-        self.entries = {_recording_key(one): RecordingEntry(one, is_restored=True) for one in stored}
+        recordings = list(stored)
+        self.assets = AssetRecordings(filter(is_of_whole_asset, recordings))
+        self.entries = {
+            recording_key(one): RecordingEntry(one, is_restored=True)
+            for one in recordings
+            if not is_of_whole_asset(one)
+        }
         self.feeds: frozenset[str] = frozenset()
         self.standby_feeds: frozenset[str] = frozenset()
 
@@ -111,7 +121,7 @@ class RecordingList:
         for recording in wanted:
             entry = self._merge_with_existing(checked_recording(recording, now_ns=now_ns))
             if entry.key in before:
-                _carry_over_state(entry.recording, before[entry.key].recording)
+                carry_over_state(entry.recording, before[entry.key].recording)
             self.entries[entry.key] = entry
         changed = [
             entry
@@ -120,8 +130,13 @@ class RecordingList:
         ]
         return [*map(DropRecording, sorted(before.keys() - self.entries.keys())), *map(RecordingEntry.saved, changed)]
 
-    def add(self, recording: Recording, *, now_ns: int) -> tuple[RecordingEntry, Command]:
+    def add(
+        self, recording: Recording, *, now_ns: int, of_asset: Recording | None = None
+    ) -> tuple[RecordingEntry, list[Command]]:
         """Add an entry, or extend the owner's entry of that name.
+
+        Args:
+            of_asset: the recording of the asset that it is a market of.
 
         Raises:
             PeerError: a field is wrong, the exchange is unknown, or the list is full.
@@ -134,10 +149,40 @@ class RecordingList:
                 f"{new.name}: expected an exchange of {', '.join(sorted(self._exchanges))}; {ADD_EXCHANGE}",
                 code=ErrorCode.UNKNOWN_EXCHANGE,
             )
-        if _recording_key(new) not in self.entries:
-            self._check_recording_limits(new)
-        entry = self.entries[_recording_key(new)] = self._merge_with_existing(new)
-        return entry, entry.saved()
+        if of_asset is None:
+            entry = self._put(new)
+            return entry, [entry.saved()]
+        if "*" in new.name:
+            raise PeerError(f"expected a ticker as a market of an asset, got the pattern {new.name}")
+        of_asset = self.assets.extended_by(of_asset, new, now_ns=now_ns)
+        new.asset = of_asset.name
+        known = self.entries.get(recording_key(new))
+        entry = self._put(new)
+        commands: list[Command] = [entry.saved(), self.assets.note_added(of_asset, new.name)]
+        if known is not None and known.recording.asset not in ("", new.asset):
+            commands += self._drop_unused_assets()
+        return entry, commands
+
+    def add_new_listings(self, listed: MarketsByAsset, *, now_ns: int) -> tuple[list[RecordingEntry], list[Command]]:
+        """Add the markets that recorded assets have gained, as far as their owners may record them."""
+        entries = []
+        commands: list[Command] = []
+        members = defaultdict(list)
+        for known in self.entries.values():
+            members[known.recording.asset, known.recording.owner_mark].append(known.recording)
+        for of_asset, market in self.assets.new_listings(listed):
+            if not self._may_record(of_asset.owner_mark, market.ticker):
+                continue
+            wanted = recording_of_listing(of_asset, market, members[of_asset.name, of_asset.owner_mark])
+            if wanted is None:
+                continue
+            # The list may be full, or the stated listing time still ahead. The next call tries again.
+            with suppress(PeerError):
+                new = checked_recording(wanted, now_ns=now_ns)
+                new.asset = of_asset.name
+                entries.append(self._put(new))
+                commands += [entries[-1].saved(), self.assets.note_added(of_asset, new.name)]
+        return entries, commands
 
     def remove(self, name: str, owner_mark: str) -> tuple[list[RecordingEntry], list[Command]]:
         """Remove the entries of a name; of every owner if ``owner_mark`` is empty.
@@ -149,7 +194,7 @@ class RecordingList:
         removed = [self.entries.pop(entry.key) for entry in found if not _is_configured(entry)]
         if found and not removed:
             raise PeerError(f"{name} is in the setting recordings; remove it there, and restart")
-        return removed, [DropRecording(entry.key) for entry in removed]
+        return removed, [*(DropRecording(entry.key) for entry in removed), *self._drop_unused_assets()]
 
     def find(self, name: str, owner_mark: str) -> list[RecordingEntry]:
         """Return entries ascending by name; an empty argument matches all."""
@@ -167,15 +212,30 @@ class RecordingList:
         _, dot, exchange = name.rpartition(".")
         return [known for known in self._exchanges if fnmatchcase(known, exchange if dot else "*")]
 
-    def resolve(self, markets: ActiveMarkets | None, ended: EndedMarkets) -> None:
-        """Match each recording against the active and the ended markets. ``markets`` is None until the list is read."""
+    def resolve(self, markets: ActiveMarkets | None, ended: EndedMarkets, added: Sequence[RecordingEntry] = ()) -> None:
+        """Match each recording against the active and the ended markets. ``markets`` is None until the list is read.
+
+        Args:
+            added: the only entries that have changed. Without an owner they have no limit, and so affect no other.
+        """
+        if added and not any(entry.recording.owner_mark for entry in added):
+            self._resolve_entries(added, markets, ended)
+            self.feeds = self.feeds.union(*(entry.feeds for entry in added))
+            self.standby_feeds = self.standby_feeds.union(*(entry.feeds for entry in added if entry.recording.standby))
+            return
+        self._resolve_entries(self.entries.values(), markets, ended)
+        self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
+        with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
+        self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
+
+    def _resolve_entries(
+        self, entries: Collection[RecordingEntry], markets: ActiveMarkets | None, ended: EndedMarkets
+    ) -> None:
         live: defaultdict[str, set[str]] = defaultdict(set)
         former = self._quotas.removed_user_marks
-        owners = {
-            mark: self._quotas.user_by_mark(mark) for mark in {e.recording.owner_mark for e in self.entries.values()}
-        }
+        owners = {mark: self._quotas.user_by_mark(mark) for mark in {e.recording.owner_mark for e in entries}}
         # The oldest entries come first, so that a new one cannot push a running one over its owner's limit.
-        for entry in sorted(self.entries.values(), key=lambda one: (one.recording.added_at, one.key)):
+        for entry in sorted(entries, key=lambda one: (one.recording.added_at, one.key)):
             mark = entry.recording.owner_mark
             entry.owner = owners[mark]
             matching, refusal = self._match_tickers(entry, markets)
@@ -191,9 +251,6 @@ class RecordingList:
                 entry.problem = entry.problem or refusal
                 live[mark].update(entry.tickers if live_kinds(entry.recording) else ())
             entry.feeds = _feeds_of(entry)
-        self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
-        with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
-        self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
 
     def _match_tickers(self, entry: RecordingEntry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
         """Set ``entry.unserved``; return the tickers that its name stands for, and why any may be left out."""
@@ -207,23 +264,25 @@ class RecordingList:
         entry.unserved = frozenset(product(tickers, [*kinds, BARS])) - self._running
         return tickers, "waiting for the list of markets"
 
+    def _put(self, new: Recording) -> RecordingEntry:
+        if recording_key(new) not in self.entries:
+            self._check_recording_limits(new)
+        entry = self._merge_with_existing(new)
+        self.entries[entry.key] = entry
+        return entry
+
+    def _drop_unused_assets(self) -> list[Command]:
+        return self.assets.drop_unused(entry.recording for entry in self.entries.values()) if self.assets else []
+
+    def _may_record(self, owner_mark: str, ticker: str) -> bool:
+        if owner_mark in self._quotas.removed_user_marks or not self.exchanges_of(ticker):
+            return False
+        owner = self._quotas.user_by_mark(owner_mark)
+        return owner is None or owner.may_use(ticker)
+
     def _merge_with_existing(self, new: Recording) -> RecordingEntry:
-        if (known := self.entries.get(_recording_key(new))) is not None:
-            old = known.recording
-            since = since_by_series(old)
-            for series in recorded_series(new):
-                # Adding never narrows a recording, so a time after the series was added changes nothing.
-                if series not in since or new.since < series_added_ns(old, *series):
-                    since[series] = min(filter(None, (since.get(series), new.since)), default=0)
-            new.kinds[:] = sorted({*old.kinds, *new.kinds})
-            new.periods[:] = sorted({*old.periods, *new.periods})
-            # Each start has been checked with its own periods, and may be too early for a shorter one.
-            new.since = 0
-            new.standby |= old.standby
-            new = checked_recording(new, now_ns=new.added_at)
-            set_series_since(new, since)
-            _carry_over_state(new, old)
-        return RecordingEntry(new)
+        known = self.entries.get(recording_key(new))
+        return RecordingEntry(new if known is None else extended(known.recording, new))
 
     def _check_recording_limits(self, new: Recording) -> None:
         recordings = [entry.recording for entry in self.entries.values()]
@@ -312,25 +371,6 @@ def _permitted_tickers(entry: RecordingEntry, matching: list[str], live: Collect
 def _fitting_tickers(tickers: list[str]) -> list[str]:
     sizes = list(accumulate(len(ticker.encode()) + _FIELD_BYTES for ticker in tickers))
     return tickers[: bisect_right(sizes, _TICKER_BYTES_MAX)]
-
-
-def _recording_key(recording: Recording) -> str:
-    return f"{recording.name} {recording.owner_mark}"
-
-
-def _carry_over_state(new: Recording, old: Recording) -> None:
-    """Copy the start times and the notification state from a recording's old version to its new one."""
-    known = recorded_series(old)
-    additions = []
-    for kind, period in recorded_series(new):
-        added_ns = series_added_ns(old, kind, period) if (kind, period) in known else new.added_at
-        if added_ns != old.added_at:
-            additions.append(RecordingAddition(kind=kind, period_seconds=period, added_at=added_ns))
-    new.ClearField("additions")
-    new.additions.extend(additions)
-    new.added_at = old.added_at
-    new.stalled_since = old.stalled_since
-    new.losses_told_until = old.losses_told_until
 
 
 def _is_configured(entry: RecordingEntry) -> bool:

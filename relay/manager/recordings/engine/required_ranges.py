@@ -68,6 +68,7 @@ class RequiredRange(NamedTuple):
         owner: whose limits apply: the user whose entry reaches back furthest.
         checks_trades: these bars are compared with recorded trades, so they are fetched more often.
         is_only_check: no recording names these bars. Their holes are no problem of any.
+        is_optional: it is recorded as a part of an asset, and so only as far as its exchange serves it.
     """
 
     within: Range
@@ -76,6 +77,7 @@ class RequiredRange(NamedTuple):
     owner: Caller | None = None
     checks_trades: bool = False
     is_only_check: bool = False
+    is_optional: bool = False
 
     @property
     def has_past(self) -> bool:
@@ -126,7 +128,13 @@ def _required_range(entry: RecordingEntry, series: RecordedSeries, now_ns: int) 
     if series.period_seconds:
         end_ns = align_down_ns(end_ns, series.period_seconds)
     within = Range(required_start_ns(entry, series), end_ns)
-    return RequiredRange(within, _added_ns(entry, series), series.ticker in entry.ended, entry.owner)
+    return RequiredRange(
+        within,
+        _added_ns(entry, series),
+        series.ticker in entry.ended,
+        entry.owner,
+        is_optional=bool(entry.recording.asset),
+    )
 
 
 def series_of(entry: RecordingEntry) -> Iterator[RecordedSeries]:

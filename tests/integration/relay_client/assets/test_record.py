@@ -1,13 +1,16 @@
 """``relay record add`` with an asset, or with the most traded ones."""
 
+import json
 import time
 
 import pytest
 
+from relay.model.periods import HOUR_NS
 from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import checked_recording, since_by_series
 from relay.protocol.v1.market_pb2 import Market, Ticker24h
-from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest, RecordingState
-from relay.protocol.v1.request_pb2 import SubmitHistoricalRequest, SymbolReply
+from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest, RecordingState
+from relay.protocol.v1.request_pb2 import SymbolReply
 from tests.integration.relay_client.test_commands import relay
 
 LISTED = {
@@ -45,12 +48,13 @@ def recorded(world, monkeypatch):
     def recordings(request):
         names = [request.recording.name]
         if request.action == RecordingRequest.ADD:
-            entries[names[0]] = sorted(request.recording.kinds)
-        elif request.action == RecordingRequest.REMOVE:
-            del entries[names[0]]
-        else:
-            names = list(entries)
-        states = [RecordingState(recording={"name": one, "kinds": entries.get(one)}, tickers=[one]) for one in names]
+            entries[names[0]] = checked_recording(request.recording, now_ns=time.time_ns())
+            entries[names[0]].asset = request.of_asset.name
+        elif request.action == RecordingRequest.LIST:
+            names = sorted(entries)
+        states = [RecordingState(recording=entries[one], tickers=[one]) for one in names if one in entries]
+        if request.action == RecordingRequest.REMOVE:
+            entries.pop(names[0], None)
         return RecordingReply(action=request.action, states=states)
 
     for answer in (symbols, statistics, recordings):
@@ -62,18 +66,22 @@ def test_an_asset_is_recorded_with_the_kinds_that_each_market_has(world, recorde
     assert "3 markets on BINANCE, HYPERLIQUID" in relay(world, "record", "add", "pepe", "--dry-run").stdout
     assert recorded == {}
     assert relay(world, "record", "add", "pepe").returncode == 0
-    assert recorded == {
+    assert {name: list(entry.kinds) for name, entry in recorded.items()} == {
         "PEPE/USDT.BINANCE": ["quote", "tick"],
-        "1000PEPE/USDT:USDT.BINANCE": ["derivative", "liquidation", "quote", "tick"],
-        "KPEPE/USDC:USDC.HYPERLIQUID": ["derivative", "quote", "tick"],
+        "1000PEPE/USDT:USDT.BINANCE": ["derivative", "funding", "liquidation", "quote", "tick"],
+        "KPEPE/USDC:USDC.HYPERLIQUID": ["derivative", "funding", "quote", "tick"],
     }
+    assert {(entry.asset, *entry.periods) for entry in recorded.values()} == {("PEPE", 3_600)}
     assert (relay(world, "record", "remove", "PEPE").returncode, recorded) == (0, {})
 
 
 def test_the_largest_assets_are_ranked_over_all_their_names_and_exchanges(world, recorded):
     assert relay(world, "record", "add", "--top", "2").returncode == 0
     assert {name.partition("/")[0] for name in recorded} == {"BTC", "1000PEPE", "KPEPE"}
-    assert list(recorded.values()) == [["derivative"]] * 4
+    assert [list(entry.kinds) for entry in recorded.values()] == [["derivative", "funding"]] * 4
+    assert relay(world, "record", "remove", "--top", "1").returncode == 0
+    assert {entry.asset for entry in recorded.values()} == {"PEPE"}
+    assert "none of the 1 largest assets is recorded" in relay(world, "record", "remove", "--top", "1").stderr
 
 
 def test_nothing_is_recorded_if_one_asset_is_unknown(world, recorded):
@@ -104,12 +112,64 @@ def test_stored_markets_are_recorded_with_a_warning_if_the_lists_cannot_be_refre
     assert len(recorded) == 3
 
 
-def test_candles_and_funding_are_fetched_where_they_check_a_size_or_give_an_interval(world, recorded, monkeypatch):
-    for exchange in ("BINANCE", "OKX", "BITGET"):
-        monkeypatch.setitem(LISTED, f"SOL/USDT:USDT.{exchange}", (1, {}))
-    relay(world, "record", "add", "SOL", "--dry-run")
-    assert relay(world, "record", "add", "SOL").returncode == 0
-    asked = [(one.ticker, one.kind, one.period_seconds) for one in world.manager.submits]
-    assert world.manager.submits[0].type == SubmitHistoricalRequest.PAST
-    assert asked == [("SOL/USDT:USDT.BITGET", "funding", 0), ("SOL/USDT:USDT.OKX", "", 3_600)]
-    assert len(recorded) == 3
+def hours_back(entry):
+    """Return how many whole hours each series reaches back; None if it has no past."""
+    starts = since_by_series(entry).items()
+    return {kind: (time.time_ns() - since_ns) // HOUR_NS if since_ns else None for (kind, _), since_ns in starts}
+
+
+def test_an_asset_gets_a_day_of_funding_and_bars_at_once(world, recorded):
+    relay(world, "record", "add", "--top", "1")
+    back = hours_back(recorded["BTC/USDT:USDT.BINANCE"])
+    assert back.pop("ohlc") in (26, 27)
+    assert back == {"derivative": None, "funding": 24}
+
+
+@pytest.mark.parametrize(("since", "hours", "bars_hours"), [("30d", 720, 720), ("2h", 2, 26)])
+def test_since_reaches_back_only_for_funding_open_interest_and_bars(world, recorded, since, hours, bars_hours):
+    assert relay(world, "record", "add", "BTC", "--since", since).returncode == 0
+    back = hours_back(recorded["BTC/USDT:USDT.BINANCE"])
+    assert back.pop("ohlc") in (bars_hours, bars_hours + 1)
+    live = dict.fromkeys(["derivative", "liquidation", "quote", "tick"])
+    assert back == {**live, "funding": hours + 24, "openinterest": hours}
+
+
+def test_named_kinds_are_all_that_an_asset_gets(world, recorded):
+    relay(world, "record", "add", "BTC", "--kind", "trades", "--since", "2d")
+    assert [hours_back(entry) for entry in recorded.values()] == [{"tick": 48}] * 2
+
+
+def test_the_sdk_adds_lists_and_removes_assets_patterns_and_lists(client, recorded):
+    added = client.recordings.add(["btc", "PEPE"], kinds=["derivative"])
+    assert {entry.asset for entry in added.values()} == {"BTC", "PEPE"}
+    assert sorted(added) == sorted(recorded)
+    assert [entry.name for entry in client.recordings.list("*.HYPERLIQUID")] == [
+        "BTC/USDC:USDC.HYPERLIQUID",
+        "KPEPE/USDC:USDC.HYPERLIQUID",
+    ]
+    assert client.recordings.remove(["BTC", "KPEPE/*"])
+    assert list(recorded) == ["1000PEPE/USDT:USDT.BINANCE"]
+    assert not client.recordings.remove("BTC")
+
+
+def test_a_pattern_that_was_added_removes_only_itself(world, recorded):
+    relay(world, "record", "add", "PEPE", "*/USDT.BINANCE")
+    assert relay(world, "record", "remove", "*/USDT.BINANCE").stdout == "stopped recording */USDT.BINANCE\n"
+    assert relay(world, "record", "remove", "*").stdout.startswith("* stands for 3 recordings\n")
+    assert recorded == {}
+
+
+def test_an_asset_removes_markets_that_an_earlier_release_has_added(world, recorded):
+    for name in ("KPEPE/USDC:USDC.HYPERLIQUID", "PEPE2/USDT.BINANCE"):
+        recorded[name] = Recording(name=name, kinds=["tick"])
+    assert (relay(world, "record", "remove", "PEPE").returncode, list(recorded)) == (0, ["PEPE2/USDT.BINANCE"])
+
+
+def test_a_long_list_has_a_row_for_each_asset(world, recorded):
+    for index in range(60):
+        name = f"BTC/USDT:USDT.X{index}"
+        recorded[name] = Recording(name=name, asset="BTC", kinds=["derivative"], added_at=time.time_ns() - HOUR_NS)
+    shown = relay(world, "record", "list").stdout
+    assert ("X59" in shown, "`relay record list BTC`" in shown) == (False, True)
+    assert "X59" in relay(world, "record", "list", "BTC").stdout
+    assert len(json.loads(relay(world, "record", "list", "--json").stdout)) == 60

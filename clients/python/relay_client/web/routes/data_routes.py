@@ -18,14 +18,22 @@ from relay.tables.port import StoredSeries, StoredSource
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind, checked_period
 from relay_client.common.flow import run_async
-from relay_client.common.times import from_ns
+from relay_client.common.times import from_ns, parse_time_ns
 from relay_client.stored.derived import find_derivable
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lives import cover_holes_after_market_end
 from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.graded_cells import CellGrades, build_cell_grades
 from relay_client.web.problems import ApiError, attribute_errors_to_parameter
-from relay_client.web.queries import KindSpan, SeriesQuery, SpanQuery
+from relay_client.web.queries import (
+    NAMES_HELP,
+    NAMES_MAX,
+    KindSpan,
+    MarketName,
+    SeriesQuery,
+    SpanQuery,
+    normalize_time_parameter,
+)
 from relay_client.web.rights import require_access
 from relay_client.web.routes.code_routes import code_routes
 from relay_client.web.routes.fetch_routes import fetch_list_routes
@@ -48,6 +56,7 @@ _SPANS_MAX = 200
 _WAIT_SECONDS = 120
 _HOLES_WAIT_SECONDS = 3
 _Name = Annotated[str, Query(min_length=1, max_length=200, description="A ticker, or a pattern with *")]
+_Names = Annotated[list[MarketName], Query(min_length=1, max_length=NAMES_MAX, description=NAMES_HELP)]
 _Within = Annotated[
     str | None,
     Query(
@@ -116,13 +125,14 @@ class Spans(BaseModel):
 
 
 class NewRecording(BaseModel):
-    """A ticker or pattern with data kinds, periods of bars, or both."""
+    """A ticker, a pattern, an asset or a list of them, with data kinds, periods of bars, or both."""
 
     model_config = ConfigDict(extra="forbid")
 
-    name: str = Field(max_length=200)
+    name: MarketName | Annotated[list[MarketName], Field(min_length=1, max_length=NAMES_MAX)]
     kinds: list[str] = Field([], max_length=16)
     bars: list[str] = Field([], max_length=16)
+    since: str | None = Field(None, max_length=64, description="Also fetch the past: back to a time, or such as 30d")
     standby: bool = Field(False, description="Keep a second connection for each live feed")
 
 
@@ -130,6 +140,7 @@ class RecordingSummary(BaseModel):
     """A standing recording; `periods` are in seconds. `holes` has the newest 20 of each state."""
 
     name: str
+    asset: str = Field(description="The asset with which this market was added, or empty")
     kinds: tuple[str, ...]
     periods: tuple[int, ...]
     standby: bool
@@ -302,6 +313,7 @@ def _recording_routes(client: AsyncClient) -> APIRouter:
         return [
             RecordingSummary(
                 name=one.name,
+                asset=one.asset,
                 kinds=one.kinds,
                 periods=one.periods,
                 standby=one.standby,
@@ -317,22 +329,27 @@ def _recording_routes(client: AsyncClient) -> APIRouter:
     async def add_recording(recording: NewRecording) -> None:
         """Start a recording, or extend the one of that name."""
         caller = require_access(Role.ADMIN)
+        since = normalize_time_parameter("since", recording.since)
+        if since is not None:
+            with attribute_errors_to_parameter("since"):
+                parse_time_ns(since, what="since")
         with attribute_errors_to_parameter("name"):
             await client.recordings.add(
                 recording.name,
                 kinds=recording.kinds,
                 bars=recording.bars,
+                since=since,
                 standby=recording.standby,
                 notify_user=caller.name,
             )
 
     @router.delete("/recordings", status_code=204)
-    async def remove_recording(name: _Name) -> None:
-        """Stop a recording. Its data is kept."""
+    async def remove_recording(name: _Names) -> None:
+        """Stop recordings. Their data is kept."""
         require_access(Role.ADMIN)
         with attribute_errors_to_parameter("name"):
             if not await client.recordings.remove(name):
-                raise ApiError(404, "UNKNOWN_REQUEST", f"no recording is named {name}", "name")
+                raise ApiError(404, "UNKNOWN_REQUEST", f"no recording is named {', '.join(name)}", "name")
 
     return router
 
