@@ -29,7 +29,7 @@ _STANDALONE_JOBS = (*_BATCH_JOBS, "class-archive", "archive")
 _NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_STANDALONE_JOBS]
 _JOBS_BY_OPTION = {
     **dict.fromkeys(("once", "dry_run"), ("maintenance",)),
-    **dict.fromkeys(("tickers", "start", "end", "as_json"), _BATCH_JOBS),
+    **dict.fromkeys(("tickers", "start", "end", "last", "as_json"), _BATCH_JOBS),
     "every": ("sample-books", "across"),
     "depth": ("sample-books",),
     **dict.fromkeys(("assets", "quote", "depth_bps", "funding_period", "clock", "include", "exclude"), ("across",)),
@@ -56,11 +56,12 @@ _JOBS_BY_OPTION = {
     "--ticker",
     "tickers",
     multiple=True,
-    help="Batch jobs: only this ticker; may be repeated. verify, join-quotes, trade-bars, across also take patterns.",
+    help="Batch jobs: only this ticker, pattern or asset; may be repeated.",
 )
 @click.option("--period", default="1m", show_default=True, help="Batch jobs: the period of the bars.")
 @click.option("--start", help="Batch jobs: rows or bars from this ISO time (UTC unless it has a zone).")
 @click.option("--end", help="Batch jobs: rows or bars that start before this time.")
+@click.option("--last", metavar="SPAN", help="Batch jobs: instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--json", "as_json", is_flag=True, help="Batch jobs: print the report as JSON.")
 @click.option("--output", metavar="FOLDER", help="Batch jobs that make rows: export to a new folder of Parquet files.")
 @click.option("--every", help="sample-books, across: the interval, such as 100ms. [default: 1s; 1m for across]")

@@ -77,8 +77,14 @@ def checked_asset(text: object, name: str = "asset") -> str:
 
 
 def is_asset_name(name: object) -> bool:
-    """Return whether a user's name for markets is meant as an asset: it is neither a ticker nor a pattern."""
-    return isinstance(name, str) and bool(name.strip()) and set(name).isdisjoint("/*.:|")
+    """Return whether a user's name for markets has the form of an asset, and so is neither a ticker nor a pattern."""
+    if not isinstance(name, str) or not set(name).isdisjoint("/*.:|"):
+        return False
+    try:
+        checked_asset(name)
+    except SettingsError:
+        return False
+    return True
 
 
 def market_type_of(ticker: Ticker) -> MarketType:

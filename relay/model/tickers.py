@@ -27,6 +27,7 @@ __all__ = [
     "parse_ticker",
     "typed_ticker",
     "upper_case",
+    "wide_pattern",
 ]
 
 BUILT_IN_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE")
@@ -138,7 +139,12 @@ def check_ticker_pattern(text: str) -> str:
 
 def matches_pattern(ticker: str, pattern: str) -> bool:
     """Return whether a ticker matches a pattern. One without an exchange, such as ``*/USDT``, matches any."""
-    return fnmatchcase(ticker, pattern) or ("." not in pattern and fnmatchcase(ticker, f"{pattern}.*"))
+    return fnmatchcase(ticker, pattern) or fnmatchcase(ticker, wide_pattern(pattern))
+
+
+def wide_pattern(pattern: str) -> str:
+    """Return a pattern that ends in an exchange or a star: ``*/USDT`` becomes ``*/USDT.*``."""
+    return pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
 
 
 def check_exchange(text: str) -> str:

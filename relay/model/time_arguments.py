@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import operator
 import re
-import time
 from datetime import UTC, date, datetime, timedelta
 from typing import SupportsIndex
 
@@ -40,14 +39,14 @@ def parse_time_ns(
             span such as ``30d``, which means that long ago; or an integer with ``unit``.
         unit: of an integer: ``s``, ``ms``, ``us`` or ``ns``; times of other types have their own.
         what: name of the argument, for the error.
-        now_ns: the time that a span counts back from; by default the clock's.
+        now_ns: the time that a span counts back from. Without it, a span is refused.
 
     Raises:
         SettingsError: INVALID_TIME; naive, ambiguous, of an unsupported type, or outside 1985 to 2100.
     """
     try:
-        if isinstance(value, timedelta | str) and is_span(value):
-            return check_time_ns((now_ns or time.time_ns()) - parse_span_ns(value, what=what), what=what)
+        if now_ns is not None and isinstance(value, timedelta | str) and is_span(value):
+            return check_time_ns(now_ns - parse_span_ns(value, what=what), what=what)
         if isinstance(value, str):
             return _parse_text(value, what)
         if isinstance(value, datetime):

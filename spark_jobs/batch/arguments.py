@@ -5,7 +5,7 @@ from __future__ import annotations
 from relay.errors import PeerError, SettingsError
 from relay.model.periods import align_up_ns, format_period, parse_period
 from relay.model.ranges import Range
-from relay.model.tickers import check_ticker_pattern
+from relay.model.tickers import check_ticker_pattern, wide_pattern
 from relay.tables.filters import stored_time
 
 __all__ = ["bar_range", "ticker_pattern"]
@@ -17,7 +17,7 @@ def ticker_pattern(text: str) -> str:
         pattern = check_ticker_pattern(text)
     except PeerError as error:
         raise SettingsError(str(error)) from error
-    return pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
+    return wide_pattern(pattern)
 
 
 def bar_range(period: str | int, given: Range, *, prefix: str = "") -> tuple[int, Range]:

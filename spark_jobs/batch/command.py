@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
@@ -23,19 +24,22 @@ from rich.text import Text
 
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
+from relay.model.assets import is_asset_name
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.model.research_arguments import checked_markouts, checked_size
-from relay.model.tickers import parse_ticker
-from relay.model.time_arguments import parse_interval_ns
+from relay.model.tickers import parse_ticker, upper_case
+from relay.model.time_arguments import is_span, parse_interval_ns, parse_span_ns, parse_time_ns
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.observability.console import table_console
+from relay.tables.assets.names import stored_tickers
 from relay.tables.assets.query import AssetQuery, parse_included
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.filters import stored_time
 from relay.tables.pinned import open_pinned, pin_tables
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.quote_joins import QuoteJoin
+from relay.tables.reader import open_tables
 from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.verify.headlines import format_verdict_summary
@@ -67,6 +71,7 @@ from spark_jobs.verify.shards import VerifyJob, plan_verify_shards
 __all__ = ["BatchOptions", "run_batch_job"]
 
 _STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
+_TAKE_PATTERNS = ("verify", "across", "summarize", "join-quotes", "trade-bars")
 _STORE_TIMEOUT_S = 60
 T = TypeVar("T")
 R = TypeVar("R")
@@ -81,6 +86,7 @@ class BatchOptions:
     period: str = "1m"
     start: str | None = None
     end: str | None = None
+    last: str | None = None
     output: str | None = None
     store: bool = False
     every: str = "1s"
@@ -109,6 +115,9 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         SettingsError: an option is wrong, or there are no tables.
         RetryableError: the history job does not store the bars.
     """
+    options = replace(
+        options, tickers=_expand_tickers(settings, options.tickers, keeps_patterns=name in _TAKE_PATTERNS)
+    )
     if name == "verify":
         return _run_verify_job(settings, options)
     if name == "across":
@@ -120,6 +129,24 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     if name in ("join-quotes", "trade-bars"):
         return _run_trade_job(name, settings, options)
     return _run_bar_job(name, settings, options)
+
+
+def _expand_tickers(settings: JobSettings, names: Sequence[str], *, keeps_patterns: bool) -> tuple[str, ...]:
+    """Replace assets, and the patterns that a job cannot match by itself, with their stored markets."""
+    found = []
+    for name in map(upper_case, names):
+        if not is_asset_name(name) and ("*" not in name or keeps_patterns):
+            found.append(name)
+            continue
+        with closing(open_tables(settings.tables())) as tables:
+            matches = stored_tickers(tables, ticker_pattern(name) if "*" in name else name)
+        if not matches:
+            raise SettingsError(
+                f"expected a ticker such as BTC/USDT.BINANCE, or a pattern or an asset with stored markets, "
+                f"got {name!r}; `relay data list` shows what is stored"
+            )
+        found += matches
+    return tuple(dict.fromkeys(found))
 
 
 def _run_bar_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
@@ -345,6 +372,11 @@ def _parse_time_selection(options: BatchOptions) -> tuple[tuple[str, ...], int, 
         raise SettingsError(str(error)) from error
     start_ns = _parse_time_option("--start", options.start, 0)
     end_ns = _parse_time_option("--end", options.end, TIME_NS_MAX)
+    if options.last is not None:
+        if options.start is not None:
+            raise SettingsError("expected either --start or --last, got both; leave one out")
+        until_ns = time.time_ns() if options.end is None else end_ns
+        start_ns = max(0, until_ns - parse_span_ns(options.last, what="--last"))
     if start_ns >= end_ns:
         raise SettingsError(
             "expected --start before --end, within 1970 to 2099, "
@@ -362,11 +394,13 @@ def _parse_bar_selection(options: BatchOptions) -> tuple[tuple[str, ...], int, R
 def _parse_time_option(option: str, text: str | None, default: int) -> int:
     if text is None:
         return default
+    if is_span(text):
+        return parse_time_ns(text, what=option, now_ns=time.time_ns())
     try:
-        time = datetime.fromisoformat(text)
+        moment = datetime.fromisoformat(text)
     except ValueError as error:
         raise SettingsError(f"expected {option} like 2024-03-01 or 2024-03-01T12:00:00Z, got {text!r}") from error
-    micros = (time.replace(tzinfo=time.tzinfo or UTC) - stored_time(0)) // timedelta(microseconds=1)
+    micros = (moment.replace(tzinfo=moment.tzinfo or UTC) - stored_time(0)) // timedelta(microseconds=1)
     return min(max(micros * 1000, 0), TIME_NS_MAX)
 
 

@@ -48,7 +48,8 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--accept-doubts", is_flag=True, help="Import files that seem to be of another market or unit.")
 @click.option("--raw", metavar="TICKER", help="In place of files, parse this market's kept raw messages again.")
 @click.option("--start", help="With --raw: from this date or time on.")
-@click.option("--end", help="With --raw: up to this date or time.")
+@click.option("--end", help="With --raw: up to this date or time.  [default: now]")
+@click.option("--last", metavar="SPAN", help="With --raw: instead of --start: 15m, 1h, 7d before the end.")
 @click.option(
     "--correct",
     metavar="CORRECTION",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -14,7 +15,7 @@ from relay.errors import PeerError, SettingsError
 from relay.model.kinds.registry import KINDS, TICK, kind_word
 from relay.model.ranges import Range
 from relay.model.tickers import typed_ticker
-from relay.model.time_arguments import parse_time_ns
+from relay.model.time_arguments import parse_bounds_ns
 
 if TYPE_CHECKING:
     from relay.tables import TableSettings
@@ -32,6 +33,7 @@ class RawOptions(NamedTuple):
     output: Path | None
     raw_folder: Path | None
     correct: Sequence[str] = ()
+    last: str | None = None
 
     def check(self, files: Sequence[Path], of_files: Mapping[str, object]) -> None:
         """Refuse a mix of these options with files and their options."""
@@ -42,6 +44,8 @@ class RawOptions(NamedTuple):
             raise click.UsageError("Missing argument 'FILE...'.")
         elif self.start or self.end or self.output:
             raise click.UsageError("--start, --end and --output are for --raw")
+        elif self.last:
+            raise click.UsageError("--last is for --raw")
         elif self.correct:
             raise click.UsageError("--correct is for --raw")
 
@@ -103,12 +107,13 @@ def _parse_corrections(texts: Sequence[str], ticker: str) -> list[str] | None:
 
 
 def _parse_time_range(options: RawOptions) -> Range:
-    if not options.start or not options.end:
-        raise click.UsageError("--raw needs --start and --end")
-    start_ns = parse_time_ns(options.start, what="--start")
-    end_ns = parse_time_ns(options.end, what="--end")
+    now_ns = time.time_ns()
+    start_ns, end_ns = parse_bounds_ns(options.start, options.end, options.last, now_ns=now_ns, prefix="--")
+    if start_ns is None:
+        raise click.UsageError("--raw needs --start and --end, or --last")
+    end_ns = end_ns or now_ns
     if end_ns <= start_ns:
-        raise SettingsError(f"expected --start before --end, got {options.start} and {options.end}")
+        raise SettingsError(f"expected --start before --end, got {options.start} and {options.end or 'now'}")
     return Range(start_ns, end_ns)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -38,8 +39,9 @@ class Scope:
         texts = [tickers] if isinstance(tickers, str) else list(tickers)
         if not texts:
             raise SettingsError("expected a ticker or a pattern, got none; '*' selects all")
-        start_ns = _ALL_TIME.start_ns if start is None else parse_time_ns(start, what="start")
-        end_ns = _ALL_TIME.end_ns if end is None else parse_time_ns(end, what="end")
+        now_ns = time.time_ns()
+        start_ns = _ALL_TIME.start_ns if start is None else parse_time_ns(start, what="start", now_ns=now_ns)
+        end_ns = _ALL_TIME.end_ns if end is None else parse_time_ns(end, what="end", now_ns=now_ns)
         if start_ns >= end_ns:
             raise SettingsError(f"expected start before end, got {format_ns(start_ns)} and {format_ns(end_ns)}")
         return cls(tuple(dict.fromkeys(ticker_pattern(upper_case(text)) for text in texts)), Range(start_ns, end_ns))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
 
@@ -72,7 +73,7 @@ def drop_repeats(stream: DataFrame, *, within: SpanLike = "10m") -> DataFrame:
 def _start_options(start: StreamStart) -> dict[str, str]:
     if isinstance(start, str) and start in ("latest", "earliest"):
         return {"startingOffsets": start}
-    start_ms = parse_time_ns(start, what="start") // 10**6
+    start_ms = parse_time_ns(start, what="start", now_ns=time.time_ns()) // 10**6
     # By default, a partition without a later record would fail the query.
     return {"startingTimestamp": str(start_ms), "startingOffsetsByTimestampStrategy": "latest"}
 

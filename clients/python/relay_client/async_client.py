@@ -22,7 +22,7 @@ from relay_client.checks.api import AsyncBarChecks, AsyncDataChecks  # noqa: F40
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.flow import run, run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.common.times import TimeLike
+from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import AsyncEventCalls
 from relay_client.fetches.api import AsyncFetches
@@ -41,7 +41,7 @@ from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import SymbolList, SymbolState
 
 if TYPE_CHECKING:
-    import pyarrow as pa
+    from relay_client.sql.result import SqlResult
 
 __all__ = ["AsyncClient"]
 
@@ -113,7 +113,7 @@ class AsyncClient(
 
     async def inventory(
         self,
-        tickers: str = "*",
+        tickers: str | Iterable[str] = "*",
         *,
         kind: str | None = None,
         since: TimeLike | None = None,
@@ -167,12 +167,13 @@ class AsyncClient(
         tickers: str | Iterable[str] = "*",
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         timeout: float | None = None,
         on_progress: OnShare | None = None,
         after_end: bool = False,
-    ) -> pa.Table:
+    ) -> SqlResult:
         """Run a DuckDB query on the tables; see :meth:`relay_client.Client.sql`."""
-        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end, "after_end": after_end}
+        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end, "last": last, "after_end": after_end}
         return await run_async(
             read_sql(self._context, query, parameters, **limits, on_progress=on_progress, timeout_s=timeout)
         )

@@ -20,7 +20,7 @@ from relay_client.calls.stored import StoredCalls
 from relay_client.checks.api import BarChecks, DataChecks  # noqa: F401 - the first is a released alias
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.common.times import TimeLike
+from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import EventCalls
 from relay_client.fetches.api import Fetches
@@ -39,7 +39,7 @@ from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import SymbolList, SymbolState
 
 if TYPE_CHECKING:
-    import pyarrow as pa
+    from relay_client.sql.result import SqlResult
 
 __all__ = ["SYMBOLS_MAX", "Client"]
 
@@ -119,7 +119,7 @@ class Client(AssetCalls, BarCalls, BookCalls, ContractCalls, FetchCalls, StoredC
 
     def inventory(
         self,
-        tickers: str = "*",
+        tickers: str | Iterable[str] = "*",
         *,
         kind: str | None = None,
         since: TimeLike | None = None,
@@ -130,7 +130,7 @@ class Client(AssetCalls, BarCalls, BookCalls, ContractCalls, FetchCalls, StoredC
         It opens every matching file, so narrow it on a large archive.
 
         Args:
-            tickers: a ticker, or a pattern such as ``*/USDT.BINANCE``.
+            tickers: a ticker, a pattern such as ``*/USDT.BINANCE``, an asset, or a list of them.
             kind: only this data kind, or ``"ohlc"`` for bars.
             since: only what lies at or after this time.
         """
@@ -181,7 +181,7 @@ class Client(AssetCalls, BarCalls, BookCalls, ContractCalls, FetchCalls, StoredC
     def tickers(
         self, patterns: str | Iterable[str], *, kind: str | None = None, timeout: float | None = None
     ) -> list[str]:
-        """Expand a pattern such as ``*/USDT.BINANCE``, or a list of patterns and tickers, into tickers.
+        """Expand a pattern such as ``*/USDT.BINANCE``, an asset such as ``ADA``, or a list of names into tickers.
 
         Args:
             kind: match what is stored of this data kind, or of ``"ohlc"``, instead of the markets that trade.
@@ -199,24 +199,27 @@ class Client(AssetCalls, BarCalls, BookCalls, ContractCalls, FetchCalls, StoredC
         tickers: str | Iterable[str] = "*",
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         timeout: float | None = None,
         on_progress: OnShare | None = None,
         after_end: bool = False,
-    ) -> pa.Table:
+    ) -> SqlResult:
         """Run a DuckDB query on the tables ``ohlc``, ``ticks`` and those of other data kinds. Nothing is fetched.
 
         It runs in this process, and reads only the columns that it names. Conditions on ``ticker``,
         ``period_seconds`` and the time in the ``WHERE`` of a single table limit the rows that are read. The table
         ``missing`` lists the time that is not stored, and ``grades`` all time by its grade.
 
+        The result is a ``pyarrow.Table`` that also has ``to_df`` and the other conversions.
+
         Args:
             parameters: values for ``?`` or ``$name``.
-            tickers, start, end: limit every table, also in a join.
+            tickers, start, end, last: as in :meth:`history`. They limit every table, also in a join.
             timeout: seconds after which the query is stopped with a ``RetryableError``; no limit by default.
             on_progress: called four times a second with the share that is done, or None while that is unknown.
             after_end: as in :meth:`history` and :meth:`funding`.
         """
-        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end, "after_end": after_end}
+        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end, "last": last, "after_end": after_end}
         return run(read_sql(self._context, query, parameters, **limits, on_progress=on_progress, timeout_s=timeout))
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:

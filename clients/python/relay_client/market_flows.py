@@ -235,12 +235,17 @@ def unknown_symbol_error(ticker: str, *notices: str) -> PeerError:
 
 
 @contextmanager
-def collect_unknown_ticker(ticker: str, unknown: dict[str, PeerError]) -> Iterator[None]:
-    """Collect an unknown ticker's error instead of raising it, so that the rest of a list is still served."""
+def collect_unknown_ticker(ticker: str, unknown: dict[str, PeerError], *, is_optional: bool = False) -> Iterator[None]:
+    """Collect an unknown ticker's error instead of raising it, so that the rest of a list is still served.
+
+    Args:
+        is_optional: also collect the answer that its exchange does not serve what was asked.
+    """
     try:
         yield
     except PeerError as error:
-        if error.code not in _UNKNOWN_CODES:
+        is_unserved = is_optional and error.code == ErrorCode.NOT_IMPLEMENTED
+        if error.code not in _UNKNOWN_CODES and not is_unserved:
             raise
         unknown[ticker] = error
 

@@ -21,11 +21,12 @@ from relay.access.redaction import redact
 from relay.access.table import Role
 from relay.config import load_settings
 from relay.errors import AccessError, PeerError, SettingsError, StorageError
+from relay.model.assets import checked_asset, is_asset_name
 from relay.model.kinds.registry import KINDS, kind_name, kind_word
 from relay.model.periods import parse_period
 from relay.model.sources import check_source, file_of
-from relay.model.tickers import typed_ticker
-from relay.model.time_arguments import parse_time_ns
+from relay.model.tickers import check_ticker_pattern, typed_ticker, upper_case
+from relay.model.time_arguments import parse_bounds_ns
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
@@ -46,18 +47,19 @@ _config_option = click.option("--config", type=click.Path(path_type=Path), help=
 
 
 @click.command("delete")
-@click.argument("ticker")
+@click.argument("tickers", metavar="TICKER...", nargs=-1, required=True)
 @click.option("--kind", help="Only this data kind, such as tick, or ohlc for bars.")
 @click.option("--period", help="Only the bars of this period, such as 1m.")
 @click.option("--source", help="Only the rows of this source, as `relay data list` names it, such as api or feed.")
 @click.option("--start", help="Only from this date or time on.")
 @click.option("--end", help="Only before this date or time.  [default: now]")
+@click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @_data_option
 @_config_option
 def command(
-    ticker: str,
+    tickers: tuple[str, ...],
     kind: str | None,
     period: str | None,
     start: str | None,
@@ -65,11 +67,14 @@ def command(
     data: Path | None,
     config: Path | None,
     *,
+    last: str | None,
     source: str | None,
     dry_run: bool,
     yes: bool,
 ) -> None:
     """Delete the stored data of TICKER, or a part of it. Run it on the server, whether the platform runs or not.
+
+    TICKER may be a pattern or an asset. The markets that it stands for are shown before anything is deleted.
 
     Recordings do not fetch the deleted time again; history, ticks with fetch, and an import do store them again.
     With --source, recordings may fill that time again.
@@ -86,16 +91,20 @@ def command(
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
     now_ns = time.time_ns()
-    start_ns = parse_time_ns(start, what="--start") if start else 0
-    end_ns = min(now_ns, parse_time_ns(end, what="--end")) if end else now_ns
+    start_ns, end_ns = parse_bounds_ns(start or None, end or None, last, now_ns=now_ns, prefix="--")
+    start_ns = start_ns or 0
+    end_ns = min(now_ns, end_ns or now_ns)
     if end_ns <= start_ns:
         text = f"expected --start before --end and before now, got {format_ns(start_ns)} and {format_ns(end_ns)}"
         raise SettingsError(text, code=ErrorCode.INVALID_RANGE)
-    deletion = Deletion(typed_ticker(ticker), kind, period_seconds, start_ns, end_ns, now_ns)
+    names = list(map(_checked_name, tickers))
+    deletion = Deletion("", kind, period_seconds, start_ns, end_ns, now_ns)
     if source is not None:
         file = file_of(check_source(source))
         deletion = replace(deletion, imported_from=file) if file else replace(deletion, source=source)
-    _run_deletion(_load_job_settings(data, config), deletion, dry_run=dry_run, yes=yes)
+    settings = _load_job_settings(data, config)
+    deletions = [replace(deletion, ticker=ticker) for ticker in _matching_tickers(settings, names)]
+    _run_deletions(settings, deletions, dry_run=dry_run, yes=yes)
 
 
 @click.command("deletions")
@@ -240,7 +249,7 @@ def undo_import(
         with closing(TableDeleter(settings.tables())) as tables:
             parts = sorted({(one.ticker, one.kind if file.is_dir() else kind) for one in tables.plan(deletion)})
     for one_ticker, one_kind in parts or [(deletion.ticker, kind)]:
-        _run_deletion(settings, replace(deletion, ticker=one_ticker, kind=one_kind), dry_run=dry_run, yes=yes)
+        _run_deletions(settings, [replace(deletion, ticker=one_ticker, kind=one_kind)], dry_run=dry_run, yes=yes)
 
 
 def _load_job_settings(data: Path | None, config: Path | None) -> JobSettings:
@@ -253,49 +262,98 @@ def _load_job_settings(data: Path | None, config: Path | None) -> JobSettings:
         raise SettingsError(f"{error}. An administrator deletes data on the server itself", code=error.code) from error
 
 
-def _run_deletion(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool) -> None:
+def _checked_name(name: str) -> str:
+    if is_asset_name(name):
+        return checked_asset(name)
+    try:
+        return check_ticker_pattern(upper_case(name))
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
+
+
+def _matching_tickers(settings: JobSettings, names: Sequence[str]) -> list[str]:
+    """Return the tickers that some names stand for, and print those of each pattern and asset."""
+    from relay.tables.assets.names import stored_tickers
+    from relay.tables.reader import open_tables
+
+    found = []
+    for name in names:
+        if not (is_asset_name(name) or "*" in name):
+            found.append(name)
+            continue
+        # Check the right first, so that nobody else learns which markets are stored.
+        _audit_log_and_actor(settings)
+        with closing(open_tables(settings.tables())) as tables:
+            matches = stored_tickers(tables, name)
+        if not matches:
+            raise PeerError(
+                f"expected a ticker such as BTC/USDT.BINANCE, or a pattern or an asset with stored markets, "
+                f"got {name}; nothing was deleted. `relay data list` shows what is stored",
+                code=ErrorCode.NO_DATA,
+            )
+        markets = "1 stored market" if len(matches) == 1 else f"{len(matches):,} stored markets"
+        click.echo(f"{name} stands for {markets}: {', '.join(matches)}")
+        found += matches
+    return list(dict.fromkeys(found))
+
+
+def _run_deletions(settings: JobSettings, deletions: Sequence[Deletion], *, dry_run: bool, yes: bool) -> None:
+    """Show and carry out deletions that differ only in their ticker, after one question."""
     from relay.tables.upkeep.deletion import TableDeleter
 
     audit, who = _audit_log_and_actor(settings)
     room_bytes = _make_room(settings)
+    first = deletions[0]
+    tickers = {one.ticker for one in deletions}
     with closing(TableDeleter(settings.tables(), room_bytes=room_bytes)) as tables:
-        finished = [] if dry_run else tables.finish(lambda one: deletion.ticker in ("", one.ticker))
+        finished = [] if dry_run else tables.finish(lambda one: not tickers.isdisjoint(("", one.ticker)))
         for earlier in finished:
             click.echo(f"finished the earlier deletion of {_describe_deletion(earlier)}")
-        plan = tables.plan(deletion)
+        planned = {deletion.ticker: tables.plan(deletion) for deletion in deletions}
+        plan = [one for own in planned.values() for one in own]
         if finished and not plan:
             return
-        tickers = sorted({one.ticker for one in plan})
-        if not plan:
-            what = f"imported from a file named {deletion.imported_from}" if deletion.imported_from else "stored"
-            text = f"nothing that matches is {what}; `relay data list` shows what is"
-            if deletion.imported_from:
-                text += (
-                    ". Release 0.3.0 noted the file only of bars and trades; for its other imports, "
-                    "run `relay data delete TICKER --kind KIND --start TIME --end TIME`"
-                )
-            raise PeerError(text, code=ErrorCode.NO_DATA)
-        if len(tickers) > 1:
-            raise SettingsError(f"files of this name were imported as {', '.join(tickers)}; choose one with --ticker")
-        # Require --kind if it is ambiguous: mark price candles often have the same file name as the market's bars.
-        kinds = sorted({one.kind for one in plan if one.kind == BARS or KINDS[one.kind].no_feed})
-        if deletion.imported_from and len(kinds) > 1:
-            raise SettingsError(f"files of this name were imported as {', '.join(kinds)}; choose one with --kind")
-        deletion = replace(deletion, ticker=tickers[0])
-        _show_tables(settings, [replace(deletion, kind=one.kind) for one in plan])
+        _check_plan(first, plan)
+        orders = [(replace(first, ticker=own[0].ticker), own) for own in planned.values() if own]
+        _show_tables(settings, [replace(first, kind=one.kind) for one in plan])
         for one in plan:
             click.echo(_format_series_line(one))
-        if not deletion.deleted_source:
-            until = format_ns(deletion.end_ns - deletion.end_ns % 10**9)
+        if untouched := [ticker for ticker, own in planned.items() if not own]:
+            click.echo(f"nothing that matches is stored of {', '.join(untouched)}")
+        if not first.deleted_source:
+            until = format_ns(first.end_ns - first.end_ns % 10**9)
             click.echo(f"Rows before {until} that were received but are not stored yet go too; --end keeps them.")
-        if deletion.imported_from and tables.has_import_replaced_rows(deletion):
+        if first.imported_from and any(tables.has_import_replaced_rows(deletion) for deletion, _ in orders):
             click.echo("This import replaced stored rows. They cannot be restored; fetch or import them again.")
         if not _confirm_deletion(dry_run=dry_run, yes=yes):
             return
-        action = "import_undone" if deletion.imported_from else "data_deleted"
-        _write_audit_entry(audit, action, who, "; ".join(map(_format_series_line, plan)))
-        tables.order(_deletion_record_id(deletion), replace(deletion, at_ns=time.time_ns()))
+        action = "import_undone" if first.imported_from else "data_deleted"
+        # The whole log comes first, so that a failure to write it leaves all rows in place.
+        for _, own in orders:
+            _write_audit_entry(audit, action, who, "; ".join(map(_format_series_line, own)))
+        for deletion, _ in orders:
+            tables.order(_deletion_record_id(deletion), replace(deletion, at_ns=time.time_ns()))
     click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_disk_space_text(room_bytes)}")
+
+
+def _check_plan(deletion: Deletion, plan: Sequence[DeletedRows]) -> None:
+    """Refuse a deletion that finds nothing, or that leaves open which import is meant."""
+    if not plan:
+        what = f"imported from a file named {deletion.imported_from}" if deletion.imported_from else "stored"
+        text = f"nothing that matches is {what}; `relay data list` shows what is"
+        if deletion.imported_from:
+            text += (
+                ". Release 0.3.0 noted the file only of bars and trades; for its other imports, "
+                "run `relay data delete TICKER --kind KIND --start TIME --end TIME`"
+            )
+        raise PeerError(text, code=ErrorCode.NO_DATA)
+    tickers = sorted({one.ticker for one in plan})
+    if not deletion.ticker and len(tickers) > 1:
+        raise SettingsError(f"files of this name were imported as {', '.join(tickers)}; choose one with --ticker")
+    # Require --kind if it is ambiguous: mark price candles often have the same file name as the market's bars.
+    kinds = sorted({one.kind for one in plan if one.kind == BARS or KINDS[one.kind].no_feed})
+    if deletion.imported_from and len(kinds) > 1:
+        raise SettingsError(f"files of this name were imported as {', '.join(kinds)}; choose one with --kind")
 
 
 def _make_room(settings: JobSettings) -> int | None:

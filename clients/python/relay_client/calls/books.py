@@ -12,11 +12,12 @@ from typing import cast, overload
 from relay.errors import PeerError, SettingsError
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.quote.value import Quote
-from relay.model.kinds.registry import QUOTE
+from relay.model.kinds.registry import BOOK, QUOTE
 from relay.model.ranges import Range
 from relay.model.times import TimeUnit
+from relay_client.calls.by_ticker import async_by_ticker, by_ticker
 from relay_client.common.arguments import checked_ticker, seconds
-from relay_client.common.flow import run, run_async
+from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.connection.context import ClientContext
 from relay_client.live.async_subscription import AsyncSubscription
@@ -43,7 +44,7 @@ from relay_client.stored.requests import OnProgress
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.tick_flows import read_records
 from relay_client.stored.units import read_unit
-from relay_client.ticker_lists import ByTicker, expand_topics
+from relay_client.ticker_lists import ByTicker, Tickers, accept_multiple_tickers, expand_topics
 from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.feed_events import BookUnavailable
 
@@ -260,9 +261,10 @@ class BookCalls:
         )
         return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
+    @by_ticker
     def book_updates(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -279,12 +281,15 @@ class BookCalls:
         ``grade`` is that of :meth:`ticks`.
         """
         span = _parse_time_range(start, end, last, unit)
-        flow = read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
+        flow = _read_updates(
+            self._context, ticker, BOOK.name, span, fetch=fetch, on_progress=on_progress, timeout_s=timeout
+        )
         return run(with_least_grade(self._context, flow, grade), timeout)
 
+    @by_ticker
     def quotes(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -540,9 +545,10 @@ class AsyncBookCalls:
         )
         return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
+    @async_by_ticker
     async def book_updates(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -555,12 +561,15 @@ class AsyncBookCalls:
     ) -> BookUpdates:
         """Return a range's first book and its updates; see :meth:`relay_client.Client.book_updates`."""
         span = _parse_time_range(start, end, last, unit)
-        flow = read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
+        flow = _read_updates(
+            self._context, ticker, BOOK.name, span, fetch=fetch, on_progress=on_progress, timeout_s=timeout
+        )
         return await run_async(with_least_grade(self._context, flow, grade), timeout)
 
+    @async_by_ticker
     async def quotes(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -649,3 +658,17 @@ def _timeout_seconds(context: ClientContext, timeout: float | None) -> float:
 
 def _no_live_book_error(ticker: str, timeout_s: float, reason: str) -> BookUnavailableError:
     return BookUnavailableError(f"the book of {ticker} is unavailable after {timeout_s:g} s: {reason}")
+
+
+@accept_multiple_tickers
+def _read_updates(
+    context: ClientContext,
+    ticker: str,
+    _kind: str,
+    span: Range,
+    *,
+    fetch: bool,
+    on_progress: OnProgress | None,
+    timeout_s: float | None,
+) -> Flow[BookUpdates]:
+    return read_or_fetch_book_updates(context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout_s)

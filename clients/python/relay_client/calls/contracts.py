@@ -11,6 +11,7 @@ from relay.model.kinds.liquidation.value import Liquidation
 from relay.model.kinds.openinterest.value import OpenInterest
 from relay.model.kinds.registry import DERIVATIVE, FUNDING, INDEX, LIQUIDATION, MARK, OPEN_INTEREST
 from relay.model.times import TimeUnit
+from relay_client.calls.by_ticker import async_by_ticker, by_ticker
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
@@ -19,6 +20,7 @@ from relay_client.stored.lives import records_in_life, with_lifetime_warnings
 from relay_client.stored.price_candles import read_price_candles
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.tick_flows import read_records
+from relay_client.ticker_lists import Tickers
 
 __all__ = ["AsyncContractCalls", "ContractCalls"]
 
@@ -28,9 +30,10 @@ class ContractCalls:
 
     _context: ClientContext
 
+    @by_ticker
     def funding(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -48,9 +51,10 @@ class ContractCalls:
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         return run(read(self._context, ticker, FUNDING.name, resolve_time_range(start, end, last, unit)), timeout)
 
+    @by_ticker
     def open_interest(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -64,9 +68,10 @@ class ContractCalls:
         read = partial(records_in_life, limit=limit, fetch=fetch, timeout_s=timeout)
         return run(read(self._context, ticker, OPEN_INTEREST.name, resolve_time_range(start, end, last, unit)), timeout)
 
+    @by_ticker
     def mark_candles(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         period: str | int = "1m",
         start: TimeLike | None = None,
@@ -81,9 +86,10 @@ class ContractCalls:
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
         return run(read(self._context, ticker, MARK.name, resolve_time_range(start, end, last, unit)), timeout)
 
+    @by_ticker
     def index_candles(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         period: str | int = "1m",
         start: TimeLike | None = None,
@@ -98,9 +104,10 @@ class ContractCalls:
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
         return run(read(self._context, ticker, INDEX.name, resolve_time_range(start, end, last, unit)), timeout)
 
+    @by_ticker
     def derivative_tickers(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -113,9 +120,10 @@ class ContractCalls:
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         return run(with_lifetime_warnings(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout)
 
+    @by_ticker
     def liquidations(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -134,9 +142,10 @@ class AsyncContractCalls:
 
     _context: ClientContext
 
+    @async_by_ticker
     async def funding(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -156,9 +165,10 @@ class AsyncContractCalls:
             read(self._context, ticker, FUNDING.name, resolve_time_range(start, end, last, unit)), timeout
         )
 
+    @async_by_ticker
     async def open_interest(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -174,9 +184,10 @@ class AsyncContractCalls:
             read(self._context, ticker, OPEN_INTEREST.name, resolve_time_range(start, end, last, unit)), timeout
         )
 
+    @async_by_ticker
     async def mark_candles(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         period: str | int = "1m",
         start: TimeLike | None = None,
@@ -193,9 +204,10 @@ class AsyncContractCalls:
             read(self._context, ticker, MARK.name, resolve_time_range(start, end, last, unit)), timeout
         )
 
+    @async_by_ticker
     async def index_candles(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         period: str | int = "1m",
         start: TimeLike | None = None,
@@ -212,9 +224,10 @@ class AsyncContractCalls:
             read(self._context, ticker, INDEX.name, resolve_time_range(start, end, last, unit)), timeout
         )
 
+    @async_by_ticker
     async def derivative_tickers(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -229,9 +242,10 @@ class AsyncContractCalls:
             with_lifetime_warnings(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout
         )
 
+    @async_by_ticker
     async def liquidations(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,

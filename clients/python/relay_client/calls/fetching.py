@@ -7,13 +7,14 @@ from typing import Any
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.model.times import TimeUnit
+from relay_client.calls.by_ticker import async_by_ticker, by_ticker
 from relay_client.common.arguments import checked_kind, flag
 from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.stored.fetching import RecordFetch, TickFetch, estimate_fetch_cost, fetch_rows, resolve_time_range
 from relay_client.stored.requests import OnProgress
-from relay_client.ticker_lists import accept_multiple_tickers
+from relay_client.ticker_lists import Tickers, accept_multiple_tickers
 
 __all__ = ["AsyncFetchCalls", "FetchCalls"]
 
@@ -23,9 +24,10 @@ class FetchCalls:
 
     _context: ClientContext
 
+    @by_ticker
     def fetch_ticks(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -37,7 +39,7 @@ class FetchCalls:
     ) -> TickFetch:
         """Store the trades that a range lacks, without reading them. The range is given as for :meth:`history`.
 
-        A list or a pattern of tickers gives a mapping by ticker, as in :meth:`ticks`.
+        A list, a pattern or an asset gives a mapping by ticker, as in :meth:`ticks`.
 
         Args:
             dry_run: only ask the exchange how many there are.
@@ -52,9 +54,10 @@ class FetchCalls:
         flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
         return run(flow, timeout)
 
+    @by_ticker
     def fetch_records(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         kind: str,
         start: TimeLike | None = None,
@@ -76,9 +79,10 @@ class AsyncFetchCalls:
 
     _context: ClientContext
 
+    @async_by_ticker
     async def fetch_ticks(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -93,9 +97,10 @@ class AsyncFetchCalls:
         flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
         return await run_async(flow, timeout)
 
+    @async_by_ticker
     async def fetch_records(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         kind: str,
         start: TimeLike | None = None,
@@ -129,6 +134,6 @@ def _fetch(
 
 
 @accept_multiple_tickers
-def _fetch_ticks(context: ClientContext, ticker: str, span: Range, **options: Any) -> Flow[TickFetch]:
+def _fetch_ticks(context: ClientContext, ticker: str, /, span: Range, **options: Any) -> Flow[TickFetch]:
     done = yield from _fetch(context, ticker, TICK.name, span, **options)
     return TickFetch(done.ticker, done.ranges, done.rows, done.cost, done.warning)

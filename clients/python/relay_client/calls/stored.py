@@ -9,6 +9,7 @@ from typing import Any, Literal, cast, overload
 from relay.errors import SettingsError
 from relay.model.times import TimeUnit
 from relay.protocol.topics import MarketTopic
+from relay_client.calls.by_ticker import async_by_ticker, by_ticker
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
@@ -32,7 +33,7 @@ from relay_client.stored.stored_batches import StoredBatches, read_batches
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.stored.tick_flows import read_completeness, read_filled_gaps
-from relay_client.ticker_lists import ByTicker, expand_topics
+from relay_client.ticker_lists import ByTicker, Tickers, expand_topics
 from relay_client.values.completeness import Completeness, KnownGap
 
 __all__ = ["AsyncStoredCalls", "StoredCalls"]
@@ -122,9 +123,10 @@ class StoredCalls:
         reading = with_least_grade(self._context, reading, grade)
         return run(join_quotes_to_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
+    @by_ticker
     def records(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         kind: str,
         start: TimeLike | None = None,
@@ -179,9 +181,10 @@ class StoredCalls:
         reading = batches_with_quote_clock(self._context, reading, clock)
         return run(join_quotes_to_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
+    @by_ticker
     def trade_bars(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         by: Literal["count", "amount", "value"],
         size: int | float | str | Decimal,
@@ -203,9 +206,10 @@ class StoredCalls:
         span = resolve_time_range(start, end, last, unit)
         return run(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout), timeout)
 
+    @by_ticker
     def completeness(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -228,7 +232,8 @@ class StoredCalls:
         reading = completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind))
         return run(with_least_grade(self._context, reading, grade), timeout)
 
-    def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
+    @by_ticker
+    def filled_gaps(self, ticker: Tickers, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps in a ticker's live feed whose trades were fetched afterwards."""
         return run(read_filled_gaps(self._context, ticker, timeout_s=timeout), timeout)
 
@@ -369,9 +374,10 @@ class AsyncStoredCalls:
         reading = with_least_grade(self._context, reading, grade)
         return await run_async(join_quotes_to_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
+    @async_by_ticker
     async def records(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         kind: str,
         start: TimeLike | None = None,
@@ -415,9 +421,10 @@ class AsyncStoredCalls:
         reading = batches_with_quote_clock(self._context, reading, clock)
         return await run_async(join_quotes_to_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
+    @async_by_ticker
     async def trade_bars(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         by: Literal["count", "amount", "value"],
         size: int | float | str | Decimal,
@@ -433,9 +440,10 @@ class AsyncStoredCalls:
             read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout), timeout
         )
 
+    @async_by_ticker
     async def completeness(
         self,
-        ticker: str,
+        ticker: Tickers,
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -450,7 +458,8 @@ class AsyncStoredCalls:
         reading = completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind))
         return await run_async(with_least_grade(self._context, reading, grade), timeout)
 
-    async def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
+    @async_by_ticker
+    async def filled_gaps(self, ticker: Tickers, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps that were filled; see :meth:`relay_client.Client.filled_gaps`."""
         return await run_async(read_filled_gaps(self._context, ticker, timeout_s=timeout), timeout)
 

@@ -9,18 +9,17 @@ from datetime import datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
-from relay.errors import SettingsError
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.model.scaled import plain_text
 from relay.model.times import TIME_NS_MAX, TimeUnit
-from relay.protocol.codes import ErrorCode
-from relay_client.common.arguments import checked_pattern, checked_period, checked_ticker, flag, items
+from relay_client.common.arguments import checked_period, checked_ticker, flag
 from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.market_flows import check_readable
-from relay_client.stored.verdicts import read_verdicts
+from relay_client.stored.verdicts import read_named_verdicts
+from relay_client.ticker_lists import expand_assets
 from relay_client.values.verification import Verification
 
 if TYPE_CHECKING:
@@ -74,7 +73,7 @@ class DataChecks:
 
     def verdicts(
         self,
-        tickers: str = "*",
+        tickers: str | Iterable[str] = "*",
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -85,12 +84,12 @@ class DataChecks:
         """Return the stored verdicts on the UTC days that touch a range. A day that was not verified has none.
 
         Args:
-            tickers: a ticker or a pattern.
+            tickers: a ticker, a pattern, an asset, or a list of them.
             start, end, last, unit: as in ``Client.history``; without any of them, all days.
             timeout: seconds for the whole call.
         """
         span = _stored_span(start=start, end=end, last=last, unit=unit)
-        return run(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
+        return run(read_named_verdicts(self._context, tickers, span, timeout_s=timeout), timeout)
 
     def disagreements(
         self,
@@ -147,7 +146,7 @@ class AsyncDataChecks:
 
     async def verdicts(
         self,
-        tickers: str = "*",
+        tickers: str | Iterable[str] = "*",
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
@@ -157,7 +156,7 @@ class AsyncDataChecks:
     ) -> Verification:
         """See :meth:`DataChecks.verdicts`."""
         span = _stored_span(start=start, end=end, last=last, unit=unit)
-        return await run_async(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
+        return await run_async(read_named_verdicts(self._context, tickers, span, timeout_s=timeout), timeout)
 
     async def disagreements(
         self,
@@ -207,12 +206,9 @@ def _verify(
 ) -> Flow[Verification]:
     from relay_client.checks.verification import verify
 
-    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers, code=ErrorCode.INVALID_TICKER)
-    if not given:
-        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
-    return verify(
-        context, [checked_pattern(one) for one in given], span, fetch=flag("fetch", fetch), timeout_s=timeout_s
-    )
+    fetch = flag("fetch", fetch)
+    patterns = yield from expand_assets(context, tickers, timeout_s=timeout_s)
+    return (yield from verify(context, patterns, span, fetch=fetch, timeout_s=timeout_s))
 
 
 def _disagreements(

@@ -23,12 +23,12 @@ from relay_client.cli.data_fetch import command as fetch
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.cli.output import ranges_json
 from relay_client.client import Client
-from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import run
 from relay_client.common.times import from_ns
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lives import cover_holes_after_market_end
 from relay_client.stored.verdicts import read_verdict_summaries
+from relay_client.ticker_lists import expand_assets
 
 __all__ = ["command", "percent"]
 
@@ -60,20 +60,21 @@ command.add_command(assets)
 
 
 @command.command("list")
-@click.argument("tickers", default="*")
+@click.argument("names", metavar="[TICKER]...", nargs=-1)
 @click.option("--kind", help="Only this data kind, such as tick, or ohlc for bars.")
-@click.option("--since", help="Only data from this date or time on; faster on a large archive.")
+@click.option("--since", help="Only data from this time on, or of a span such as 30d; faster on a large archive.")
 @json_option
 @connection_options
 def list_(
-    tickers: str, kind: str | None, since: str | None, timeout: int | None, *, as_json: bool, **options: Any
+    names: tuple[str, ...], kind: str | None, since: str | None, timeout: int | None, *, as_json: bool, **options: Any
 ) -> None:
     """Show range, rows, size, completeness, sources, verdicts and grade of what is stored.
 
-    TICKERS is a ticker or a pattern with *. Provisional bars, and complete bars built from live ticks, count as stored.
-    --json lists the missing ranges, the share of each grade, and the rows and ranges of each source.
+    TICKER may be a pattern with * or an asset. Provisional bars, and complete bars built from live ticks, count as
+    stored. --json lists the missing ranges, the share of each grade, and the rows and ranges of each source.
     """
     with open_client(**options) as client:
+        tickers = run(expand_assets(client._context, names or "*", timeout_s=timeout), timeout)
         reading = read_series(client._context, tickers, kind=kind, since=since, with_grades=True, timeout_s=timeout)
         found = run(reading, timeout)
         found = run(cover_holes_after_market_end(client._context, found), timeout)
@@ -86,7 +87,7 @@ def list_(
         for note in notes:
             click.echo(note)
     else:
-        click.echo("nothing is stored" if (tickers, kind, since) == ("*", None, None) else "nothing stored matches")
+        click.echo("nothing is stored" if (tickers, kind, since) == (["*"], None, None) else "nothing stored matches")
 
 
 def percent(share: float) -> str:
@@ -94,20 +95,22 @@ def percent(share: float) -> str:
     return "100 %" if share >= 1 else f"{min(math.floor(share * 10_000), 9_999) / 100:.2f} %"
 
 
-def _read_verdicts(client: Client, tickers: str, found: list[StoredSeries], timeout: int | None) -> _Verdicts:
+def _read_verdicts(client: Client, tickers: list[str], found: list[StoredSeries], timeout: int | None) -> _Verdicts:
     spans = {(one.ticker, one.kind): one.span for one in found}
     verdicts: _Verdicts = defaultdict(dict)
     if not found:
         return verdicts
     within = Range(min(one.start_ns for one in spans.values()), max(one.end_ns for one in spans.values()) + 1)
     try:
-        rows = run(
-            read_verdict_summaries(client._context, checked_pattern(tickers), within, timeout_s=timeout), timeout
-        )
+        reads = (read_verdict_summaries(client._context, one, within, timeout_s=timeout) for one in tickers)
+        tables = [run(read, timeout) for read in reads]
     except RelayError as error:
         click.echo(f"the verdicts are left out: {error}", err=True)
         return verdicts
-    columns = (rows[name].to_pylist() for name in ("ticker", "kind", "start_ns", "verdict"))
+    columns = (
+        [cell for rows in tables for cell in rows[name].to_pylist()]
+        for name in ("ticker", "kind", "start_ns", "verdict")
+    )
     for ticker, kind, start_ns, verdict in zip(*columns, strict=True):
         # The rows of a verified day may have been deleted since.
         span = spans.get((ticker, kind))
@@ -194,7 +197,7 @@ def _some(tickers: list[str]) -> str:
 
 
 def _late_state_notes(
-    client: Client, tickers: str, found: list[StoredSeries], since: str | None, timeout: int | None
+    client: Client, tickers: list[str], found: list[StoredSeries], since: str | None, timeout: int | None
 ) -> list[str]:
     """Return a note for each kind of late states that series with missing time have."""
     notes = []

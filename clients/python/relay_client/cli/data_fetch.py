@@ -8,7 +8,10 @@ from typing import Any
 
 import click
 
+from relay.access.redaction import escape_control_codes
+from relay.errors import PeerError
 from relay.model.ranges import describe
+from relay.protocol.codes import ErrorCode
 from relay_client.cli.options import (
     check_range,
     connection_options,
@@ -18,7 +21,9 @@ from relay_client.cli.options import (
     open_client,
 )
 from relay_client.cli.output import ranges_json
+from relay_client.common.flow import run
 from relay_client.common.times import parse_range
+from relay_client.ticker_lists import expand_tickers, is_only_of_asset
 
 __all__ = ["command"]
 
@@ -47,7 +52,7 @@ def command(
     grade: str = "received",
     **options: Any,
 ) -> None:
-    """Fetch what is not stored yet of each TICKER or pattern, and report how complete the range is.
+    """Fetch what is not stored yet of each TICKER, pattern or asset, and report how complete the range is.
 
     \b
     relay data fetch BTC/USDT:USDT.BINANCE --kind openinterest --last 7d
@@ -60,10 +65,22 @@ def command(
     asked: dict[str, Any] = {"kind": kind, "start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
     is_complete = True
     with open_client(**options) as client:
-        names = client.tickers(tickers, timeout=timeout)
+        names = run(expand_tickers(client._context, tickers, served=kind, timeout_s=timeout), timeout)
+        unserved = []
         note_simulation(client, names)
         for ticker in names:
-            done = client.fetch_records(ticker, dry_run=dry_run, **asked)
+            try:
+                done = client.fetch_records(ticker, dry_run=dry_run, **asked)
+            except PeerError as error:
+                unserved.append(ticker)
+                if (
+                    error.code != ErrorCode.NOT_IMPLEMENTED
+                    or not is_only_of_asset(ticker, tickers)
+                    or unserved == names
+                ):
+                    raise
+                click.echo(escape_control_codes(f"{ticker} was left out: {error}"), err=True)
+                continue
             found: dict[str, object] = {"ticker": done.ticker, "kind": done.kind}
             warning = done.warning
             if dry_run:

@@ -16,7 +16,7 @@ from relay.protocol.fetches import series_words, short_id
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.common.flow import run
-from relay_client.fetches.flows import backfills_including, cancel_listed, select
+from relay_client.fetches.flows import backfills_including, cancel_listed, select_named
 from relay_client.values.fetch import Fetch
 
 __all__ = ["command"]
@@ -54,13 +54,13 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
 @click.argument("names", nargs=-1, required=True)
 @connection_options
 def cancel(names: Sequence[str], timeout: int | None, **options: Any) -> None:
-    """Cancel fetches. NAMES are their ids, request ids, tickers or patterns; '*' stands for all markets.
+    """Cancel fetches. NAMES are their ids, request ids, tickers, patterns or assets; '*' is all markets.
 
     What they have stored stays. A cancelled back-fill ends the --since of its kind, and the recording goes on.
     """
     with open_client(**options) as client:
         listed = client.fetches.list(timeout=timeout)
-        named = {name: select(listed, name) for name in names}
+        named = {name: run(select_named(client._context, listed, name, timeout_s=timeout)) for name in names}
         chosen = [fetch for own in named.values() for fetch in own]
         cancelled, faults = run(cancel_listed(client._context, chosen, timeout_s=timeout), timeout)
     for fetch in cancelled:

@@ -11,7 +11,7 @@ import click
 
 from relay.errors import SettingsError
 from relay.observability.progress import progress_bar
-from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
 from relay_client.common.flow import run
 from relay_client.stored.inventory import read_series
 
@@ -26,9 +26,12 @@ _BATCH_ROWS = 65_536
 
 @click.command("sql")
 @click.argument("query")
-@click.option("--ticker", "tickers", multiple=True, help="Limit every table to this ticker or pattern; repeatable.")
+@click.option(
+    "--ticker", "tickers", multiple=True, help="Limit every table to this ticker, pattern or asset; repeatable."
+)
 @click.option("--start", help="Limit every table to this time and later.")
 @click.option("--end", help="Limit every table to before this time.")
+@click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--after-end", is_flag=True, help="Include flat candles and funding after a market's stated end.")
 @click.option("--output", type=click.Path(path_type=Path), help="Write FILE.parquet, .csv or .csv.gz; - prints CSV.")
 @json_option
@@ -46,7 +49,9 @@ def command(
     Exit codes: 0 done, 2 wrong arguments or query, 3 refused, 4 try again.
     """
     check_output(output)
-    limits = {name: options.pop(name) for name in ("start", "end", "after_end")}
+    limits = {name: options.pop(name) for name in ("start", "end", "last", "after_end")}
+    if limits["last"] is not None:
+        check_range(limits["start"], limits["last"])
     text = sys.stdin.read() if query == "-" else query
     with open_client(**options) as client:
         with progress_bar("query") as show:

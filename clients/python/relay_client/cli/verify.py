@@ -61,8 +61,8 @@ def command(
 ) -> None:
     """Check stored rows against their checksums, the exchange's candles, and each other.
 
-    TICKER may be a pattern; by default all markets are checked. Each market, data kind and UTC day gets a
-    verdict (agrees, differs or unchecked) and a digest. Missing time is listed, and is no difference.
+    TICKER may be a pattern or an asset; by default all markets are checked. Each market, data kind and UTC day gets
+    a verdict (agrees, differs or unchecked) and a digest. Missing time is listed, and is no difference.
 
     \b
     relay verify

@@ -56,7 +56,7 @@ class Tabular:
             return pandas.ArrowDtype(kind) if self._is_arrow_backed() and not pa.types.is_timestamp(kind) else None
 
         frame = table.to_pandas(types_mapper=dtype) if numbers == "exact" else _plain_frame(table)
-        return frame.set_index(self._index())
+        return frame.set_index(self._index()) if self._index() else frame
 
     def to_df(self) -> pd.DataFrame:
         """Return a plain DataFrame of 64-bit floats, prices first. :meth:`to_pandas` keeps exact decimals."""

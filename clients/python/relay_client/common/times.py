@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime, timedelta
 
 from relay.errors import PeerError, SettingsError
-from relay.model.time_arguments import SpanLike, TimeLike, parse_span_ns, parse_time_ns
+from relay.model import time_arguments
+from relay.model.time_arguments import SpanLike, TimeLike, parse_span_ns
 from relay.model.times import TimeUnit, check_time_ns, format_ns
 from relay.protocol.codes import ErrorCode
 
@@ -14,6 +16,13 @@ __all__ = ["PeriodLike", "SpanLike", "TimeLike", "from_ns", "parse_range", "pars
 PeriodLike = str | int | timedelta
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def parse_time_ns(
+    value: TimeLike, *, unit: TimeUnit | None = None, what: str = "time", now_ns: int | None = None
+) -> int:
+    """Return the nanoseconds of a time. A span such as ``30d`` counts back from ``now_ns``, by default the clock's."""
+    return time_arguments.parse_time_ns(value, unit=unit, what=what, now_ns=now_ns or time.time_ns())
 
 
 def parse_range(

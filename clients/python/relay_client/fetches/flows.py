@@ -6,17 +6,19 @@ import re
 from collections.abc import Iterable, Sequence
 
 from relay.errors import PeerError, SettingsError
+from relay.model.assets import is_asset_name
 from relay.model.contracts import matches_market
 from relay.protocol.codes import ErrorCode
 from relay.protocol.fetches import FETCHES_AT_ONCE
 from relay.protocol.v1.fetch_pb2 import FetchReply, FetchRequest
+from relay_client.asset_markets import listed_tickers
 from relay_client.common.arguments import checked_pattern, items, text
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext, unexpected_reply_error, wait_for_reply
 from relay_client.stored.outcome import Request
 from relay_client.values.fetch import Fetch
 
-__all__ = ["FetchNames", "backfills_including", "cancel", "cancel_listed", "find", "select"]
+__all__ = ["FetchNames", "backfills_including", "cancel", "cancel_listed", "find", "select", "select_named"]
 
 FetchNames = str | Fetch | Request | Iterable[str | Fetch | Request]
 _ID = re.compile(r"[0-9a-f]{8}[0-9a-f-]{0,28}")
@@ -40,7 +42,9 @@ def cancel(
     """Cancel the fetches with these names, and return them."""
     named = [names] if isinstance(names, str | Fetch | Request) else items("fetches", names)
     listed = yield from find(context, owner_mark=owner_mark, timeout_s=timeout_s)
-    chosen = [fetch for name in named for fetch in select(listed, name)]
+    chosen = []
+    for name in named:
+        chosen += yield from select_named(context, listed, name, timeout_s=timeout_s)
     cancelled, refusals = yield from cancel_listed(context, chosen, owner_mark=owner_mark, timeout_s=timeout_s)
     if refusals:
         others = f"; the other {len(cancelled):,} were cancelled" if cancelled else ""
@@ -65,6 +69,18 @@ def cancel_listed(
     return cancelled, list(dict.fromkeys(refusals))
 
 
+def select_named(
+    context: ClientContext, listed: Sequence[Fetch], name: object, *, timeout_s: float | None
+) -> Flow[list[Fetch]]:
+    """Like :func:`select`, but the name may also be a listed asset."""
+    is_id = isinstance(name, str) and _ID.fullmatch(name.strip().lower())
+    if isinstance(name, str) and is_asset_name(name) and not is_id:
+        tickers = yield from listed_tickers(context, name, timeout_s)
+        if tickers:
+            return [one for one in listed if one.end and one.name in tickers]
+    return select(listed, name)
+
+
 def select(listed: Sequence[Fetch], name: object) -> list[Fetch]:
     """Return the fetches that an id, a request, a ticker or a pattern stands for.
 
@@ -81,7 +97,7 @@ def select(listed: Sequence[Fetch], name: object) -> list[Fetch]:
     try:
         pattern = checked_pattern(word)
     except SettingsError as error:
-        expected = "expected a ticker, a pattern, or at least 8 characters of a fetch's id"
+        expected = "expected a ticker, a pattern, an asset, or at least 8 characters of a fetch's id"
         raise SettingsError(f"{expected}, got {word[:80]!r}; `relay fetches list` shows the ids") from error
     # A market list and statistics have no range, and belong to no market.
     return [one for one in listed if one.end and (pattern in ("*", one.name) or matches_market(one.name, pattern))]

@@ -13,7 +13,7 @@ from relay.model.tickers import matches_pattern
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import checked_recording
 from relay.protocol.v1 import recording_pb2
-from relay_client.assets.recording import listed_tickers
+from relay_client.asset_markets import listed_tickers
 from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike
@@ -22,7 +22,7 @@ from relay_client.market_flows import check_tickers, find_symbols
 from relay_client.recordings.assets import add_assets
 from relay_client.recordings.quality import read_qualities
 from relay_client.recordings.requests import Names, Periods, find, send_addition, send_removal, wanted_series
-from relay_client.ticker_lists import ByTicker, expand_tickers, given_names
+from relay_client.ticker_lists import ByTicker, checked_name, expand_tickers, given_names
 from relay_client.values.recording import Recording
 
 __all__ = ["add", "completeness", "find_named", "names_to_remove", "preview", "remove"]
@@ -98,7 +98,7 @@ def names_to_remove(
     context: ClientContext, names: Sequence[str], *, timeout_s: float | None
 ) -> Flow[dict[str, list[str]]]:
     """Return the recordings that each name would remove. A pattern that was added as such stands only for itself."""
-    checked = {name: checked_asset(name) if is_asset_name(name) else checked_pattern(name) for name in names}
+    checked = {name: checked_name(name) for name in names}
     listed: list[Recording] = []
     if any(is_asset_name(one) or "*" in one for one in checked.values()):
         listed = yield from find(context, timeout_s=timeout_s)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -13,17 +14,20 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from relay.errors import SettingsError
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
+from relay.model.time_arguments import parse_bounds_ns
 from relay.tables.time_limits import time_limit
-from relay_client.common.arguments import callback, checked_pattern, flag, items, seconds, text
+from relay_client.common.arguments import callback, flag, items, seconds, text
 from relay_client.common.extras import import_optional
 from relay_client.common.flow import Flow, wait
-from relay_client.common.times import TimeLike, parse_time_ns
+from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext, Deadline
 from relay_client.sql.script import steps_of
+from relay_client.ticker_lists import expand_assets
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay_client.sql.result import SqlResult
     from relay_client.sql.streams import QueryScope
     from relay_client.sql.views import Views
 
@@ -50,10 +54,11 @@ def read_sql(
     tickers: str | Iterable[str],
     start: TimeLike | None,
     end: TimeLike | None,
+    last: SpanLike | None,
     after_end: bool,
     on_progress: OnShare | None,
     timeout_s: float | None,
-) -> Flow[pa.Table]:
+) -> Flow[SqlResult]:
     """Return the result of a query, or raise ``SettingsError`` with DuckDB's message.
 
     Raises:
@@ -62,6 +67,8 @@ def read_sql(
     from relay_client.sql.streams import QueryScope
 
     import_optional("duckdb")
+    from relay_client.sql.result import SqlResult
+
     if len(text("query", query)) > _QUERY_CHARACTERS_MAX:
         raise SettingsError(
             f"expected a query of at most {_QUERY_CHARACTERS_MAX:,} characters, got {len(query):,}; pass long lists "
@@ -72,13 +79,14 @@ def read_sql(
     if on_progress is not None:
         callback("on_progress", on_progress)
     given = [tickers] if isinstance(tickers, str) else items("tickers", tickers)
-    start_ns = 0 if start is None else parse_time_ns(start, what="start")
-    end_ns = INT64_MAX if end is None else parse_time_ns(end, what="end")
+    start_ns, end_ns = parse_bounds_ns(start, end, last, now_ns=time.time_ns())
     deadline = Deadline(seconds("timeout", timeout_s, math.inf))
     context.session.check_usable()
-    patterns = tuple(map(checked_pattern, given))
+    patterns = tuple((yield from expand_assets(context, given, timeout_s=timeout_s))) if given else ()
     after_end = flag("after_end", after_end)
-    scope = QueryScope(context, patterns, Range(start_ns, end_ns), timeout_s, threading.Event(), after_end)
+    scope = QueryScope(
+        context, patterns, Range(start_ns or 0, end_ns or INT64_MAX), timeout_s, threading.Event(), after_end
+    )
     running = _Query(scope, query, parameters)
     pool = ThreadPoolExecutor(1, "relay-sql")
     result = pool.submit(time_limit(deadline.remaining_s())(running.run))
@@ -87,7 +95,7 @@ def read_sql(
         while True:
             yield from wait(result, timeout_s=min(_PROGRESS_S, deadline.remaining_s()))
             if result.done() and (result.exception() is None or deadline.remaining_s()):
-                return result.result()
+                return SqlResult.of(result.result())
             deadline.check("the query was stopped before its end")
             if on_progress is not None:
                 on_progress(running.share())

@@ -38,7 +38,7 @@ from relay_client.stored.requests import PROGRESS_S, OnProgress, RequestRun, new
 from relay_client.stored.result import Histories, History
 from relay_client.stored.running import with_running_bar
 from relay_client.stored.table_reads import StoredCoverage, count_changes, read_history, read_stored_coverage
-from relay_client.ticker_lists import expand_tickers, is_list_or_pattern
+from relay_client.ticker_lists import expand_tickers, names_several
 from relay_client.values.relay_info import RelayInfo
 
 __all__ = [
@@ -220,7 +220,7 @@ def histories(
     on_progress: OnProgress | None,
 ) -> Flow[History | Histories]:
     """Return the history of one ticker, or of several over the same range."""
-    if not is_list_or_pattern(tickers):
+    if not names_several(tickers):
         return (
             yield from read_listed_history(
                 context, query_of(cast("str", tickers)), timeout_s=timeout_s, on_progress=on_progress
@@ -232,6 +232,7 @@ def histories(
         context,
         tickers,
         kind=None if first.fetch else "ohlc",
+        served="ohlc",
         since_ns=first.start_ns,
         period_seconds=first.period_seconds,
         timeout_s=timeout_s,

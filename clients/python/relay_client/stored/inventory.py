@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from operator import methodcaller
 from typing import TYPE_CHECKING
 
 from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
-from relay_client.common.arguments import canonical_kind_name, checked_pattern, checked_stored_kind
+from relay_client.common.arguments import canonical_kind_name, checked_stored_kind
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
 from relay_client.market_flows import check_readable
 from relay_client.stored.lives import cover_holes_after_market_end
+from relay_client.ticker_lists import Tickers, expand_assets
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -56,7 +58,7 @@ class Inventory(list[StoredSeries], Tabular):
 
 
 def read_inventory(
-    context: ClientContext, tickers: str, *, kind: str | None, since: TimeLike | None, timeout_s: float | None
+    context: ClientContext, tickers: Tickers, *, kind: str | None, since: TimeLike | None, timeout_s: float | None
 ) -> Flow[Inventory]:
     """Read the inventory as the public result type, whose ranges are tuples."""
     found = yield from read_series(context, tickers, kind=kind, since=since, with_grades=True, timeout_s=timeout_s)
@@ -66,7 +68,7 @@ def read_inventory(
 
 def read_series(
     context: ClientContext,
-    tickers: str,
+    tickers: Tickers,
     *,
     kind: str | None = None,
     since: TimeLike | None = None,
@@ -75,16 +77,17 @@ def read_series(
 ) -> Flow[list[StoredSeries]]:
     """Read the inventory; a single ticker that is neither stored nor listed raises UNKNOWN_SYMBOL."""
     context.session.check_usable()
-    pattern = checked_pattern(tickers)
     name = "" if kind is None else BARS if canonical_kind_name(kind) == BARS else checked_stored_kind(kind).name
     since_ns = 0 if since is None else parse_time_ns(since, what="since")
-    found = yield from context.read(
-        lambda tables: tables.inventory(pattern, kind=name, since_ns=since_ns, with_grades=with_grades),
-        timeout_s=timeout_s,
-    )
-    if not found and "*" not in pattern:
-        yield from check_readable(context, pattern, timeout_s=timeout_s)
-    return found
+    patterns = yield from expand_assets(context, tickers, timeout_s=timeout_s)
+    found: dict[tuple[str, str, int], StoredSeries] = {}
+    for pattern in patterns:
+        read = methodcaller("inventory", pattern, kind=name, since_ns=since_ns, with_grades=with_grades)
+        own: list[StoredSeries] = yield from context.read(read, timeout_s=timeout_s)
+        if not own and "*" not in pattern:
+            yield from check_readable(context, pattern, timeout_s=timeout_s)
+        found |= {(one.ticker, one.kind, one.period_seconds): one for one in own}
+    return [found[key] for key in sorted(found)]
 
 
 def _with_tuples(series: StoredSeries) -> StoredSeries:

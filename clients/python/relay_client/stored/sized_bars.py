@@ -18,6 +18,7 @@ from relay_client.stored.lives import limit_report_to_lifetime
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.verdicts import warn_if_differing
+from relay_client.ticker_lists import accept_multiple_tickers
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -76,6 +77,7 @@ class TradeBars(Tabular):
         return ["end"]
 
 
+@accept_multiple_tickers
 def read_trade_bars(
     context: ClientContext, ticker: str, span: Range, *, by: BarMeasure, size: object, timeout_s: float | None
 ) -> Flow[TradeBars]:

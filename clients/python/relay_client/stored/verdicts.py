@@ -13,12 +13,13 @@ from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
+from relay_client.ticker_lists import Tickers, expand_assets
 from relay_client.values.verification import DataDiffersWarning, Verification
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["read_verdict_summaries", "read_verdicts", "warn_if_differing"]
+__all__ = ["read_named_verdicts", "read_verdict_summaries", "read_verdicts", "warn_if_differing"]
 
 _CACHE_S = 60
 
@@ -33,6 +34,17 @@ def read_verdicts(
     )
     days = map(VerifiedDay.of_row, rows.to_pylist())
     return Verification(sorted(days, key=lambda one: (one.ticker, one.span)))
+
+
+def read_named_verdicts(
+    context: ClientContext, tickers: Tickers, span: Range, *, verdict: str = "", timeout_s: float | None
+) -> Flow[Verification]:
+    """Like :func:`read_verdicts`, for the names that a user gives."""
+    days: dict[tuple[str, Range, str], VerifiedDay] = {}
+    for pattern in (yield from expand_assets(context, tickers, timeout_s=timeout_s)):
+        found = yield from read_verdicts(context, pattern, span, verdict=verdict, timeout_s=timeout_s)
+        days |= {(day.ticker, day.span, day.kind): day for day in found}
+    return Verification(sorted(days.values(), key=lambda one: (one.ticker, one.span)))
 
 
 def read_verdict_summaries(

@@ -91,13 +91,13 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     if keys is not None:
         api.include_router(user_routes(keys, check_password))
     sessions = session_routes(logins, check_password, settings)
-    for router in (api, stream_routes(SubscriptionHub(client, settings.topics_max), logins), sessions):
+    for router in (api, stream_routes(client, SubscriptionHub(client, settings.topics_max), logins), sessions):
         app.include_router(router, prefix="/api")
     app.add_route("/health", lambda _: Response('{"ready": true}', media_type="application/json"))
     for view in ("/", "/markets", "/assets", "/data", "/triggers", "/system", "/reference"):
         app.add_route(view, lambda _: FileResponse(_STATIC / "index.html"))
     app.mount("/static", StaticFiles(directory=_STATIC))
-    app.add_middleware(Ranges)
+    app.add_middleware(Ranges, describe_api=app.openapi)
     app.add_middleware(Guard, settings=settings, logins=logins)
     if origins := settings.cors_origins:
         app.add_middleware(CORSMiddleware, allow_origins=origins, allow_methods=["*"], allow_headers=["Authorization"])

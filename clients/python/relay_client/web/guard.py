@@ -33,6 +33,12 @@ _HEADERS = [
     (b"referrer-policy", b"same-origin"),
     (b"cache-control", b"private, no-cache"),
 ]
+_LIST_PARAMETERS = {
+    **dict.fromkeys(("history", "ticks", "records", "quotes", "book-samples", "book-updates"), "ticker"),
+    **dict.fromkeys(("inventory", "verdicts"), "tickers"),
+    **dict.fromkeys(("recordings", "fetches"), "name"),
+}
+"""By route, the parameter that names markets and may be repeated."""
 
 
 class Guard:
@@ -121,8 +127,9 @@ class Guard:
 
 def _refuse_repeated_parameters(request: HTTPConnection) -> None:
     """Refuse a repeated query parameter, of which FastAPI would silently keep the last value."""
+    path = request.scope["path"]
     for name, count in Counter(name for name, _ in request.query_params.multi_items()).items():
-        if count > 1 and request.scope["path"].startswith("/api/"):
+        if count > 1 and path.startswith("/api/") and _LIST_PARAMETERS.get(path.removeprefix("/api/")) != name:
             text = f"expected {name[:80]} once, got it {count} times; send one request for each value"
             raise ApiError(400, "INVALID_REQUEST", text, name[:80])
 

@@ -27,7 +27,10 @@ __all__ = [
     "BarsQuery",
     "KindSpan",
     "MarketName",
+    "MarketsKindSpan",
+    "MarketsSpan",
     "MomentQuery",
+    "RangeQuery",
     "RecordsQuery",
     "SeriesQuery",
     "SpanQuery",
@@ -41,6 +44,7 @@ __all__ = [
 MarketName = Annotated[str, Field(min_length=1, max_length=200)]
 NAMES_MAX = 100
 NAMES_HELP = "A ticker, a pattern with * or an asset; may be repeated"
+_TableTicker = Annotated[str, Field(max_length=200, description=NAMES_HELP, examples=["BTC/USDT.BINANCE"])]
 _ROW_TIMES_MAX = 86_400
 
 
@@ -77,20 +81,19 @@ class MomentQuery(BaseModel):
             return ticker, parse_time_ns(normalize_time_parameter("at", self.at) or "", what="at")
 
 
-class SpanQuery(BaseModel):
-    """A ticker and a time range."""
+class RangeQuery(BaseModel):
+    """A time range."""
 
     model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
 
-    ticker: str = Field(max_length=200, examples=["BTC/USDT.BINANCE"])
-    start: str | None = Field(None, max_length=64, description="Inclusive; ISO 8601 with a zone, or a UTC date")
+    start: str | None = Field(
+        None, max_length=64, description="Inclusive; ISO 8601 with a zone, a UTC date, or a span before now"
+    )
     end: str | None = Field(None, max_length=64, description="Exclusive; now by default")
     last: str | None = Field(None, max_length=64, description="Instead of start: 15m, 6h or 7d before the end")
 
-    def span(self, now_ns: int | None = None) -> dict[str, Any]:
-        """Return the checked ticker and range as arguments for the SDK."""
-        with attribute_errors_to_parameter("ticker"):
-            ticker = checked_ticker(self.ticker)
+    def within(self, now_ns: int | None = None) -> Range:
+        """Return the checked range."""
         start_text = normalize_time_parameter("start", self.start)
         end_text = normalize_time_parameter("end", self.end)
         if end_text is not None:
@@ -100,7 +103,14 @@ class SpanQuery(BaseModel):
             start, end = parse_range(
                 start=start_text, end=end_text, last=self.last, unit=None, now_ns=now_ns or time.time_ns()
             )
-        return {"ticker": ticker, "start": start, "end": end, "unit": "ns"}
+        return Range(start, end)
+
+    def kind_within_limit(self, name: str, within: Range) -> Kind:
+        """Return a checked data kind, unless the range is too long for it."""
+        with attribute_errors_to_parameter("kind"):
+            kind = checked_kind(name)
+        self.check_size((within.end_ns - within.start_ns) // SECOND_NS, _ROW_TIMES_MAX * kind.row_seconds, "seconds")
+        return kind
 
     def check_size(self, found: int, limit: int, what: str) -> None:
         """Refuse a range that holds too much."""
@@ -111,6 +121,33 @@ class SpanQuery(BaseModel):
     @property
     def _range_parameter_name(self) -> str:
         return "start" if self.last is None else "last"
+
+
+class SpanQuery(RangeQuery):
+    """A ticker and a time range."""
+
+    ticker: str = Field(max_length=200, examples=["BTC/USDT.BINANCE"])
+
+    def span(self) -> dict[str, Any]:
+        """Return the checked ticker and range as arguments for the SDK."""
+        with attribute_errors_to_parameter("ticker"):
+            ticker = checked_ticker(self.ticker)
+        within = self.within()
+        return {"ticker": ticker, "start": within.start_ns, "end": within.end_ns, "unit": "ns"}
+
+
+class MarketsSpan(RangeQuery):
+    """Markets and a time range."""
+
+    ticker: MarketName | Annotated[list[MarketName], Field(min_length=1, max_length=NAMES_MAX)] = Field(
+        description="A ticker, a pattern with *, an asset, or a list of them", examples=["BTC/USDT.BINANCE"]
+    )
+
+
+class MarketsKindSpan(MarketsSpan):
+    """Markets and a range of a data kind."""
+
+    kind: str = Field(max_length=32, examples=["funding"])
 
 
 class SeriesQuery(SpanQuery):
@@ -130,6 +167,7 @@ class _LeastGrade(BaseModel):
 class TicksQuery(_LeastGrade, SpanQuery):
     """Stored ticks."""
 
+    ticker: _TableTicker
     format: Format = "json"
 
 
@@ -141,15 +179,13 @@ class KindSpan(SpanQuery):
     def records(self) -> tuple[Kind, dict[str, Any]]:
         """Return the checked kind and range. A kind with few rows, such as funding, may span more than a day."""
         span = self.span()
-        with attribute_errors_to_parameter("kind"):
-            kind = checked_kind(self.kind)
-        self.check_size((span["end"] - span["start"]) // SECOND_NS, _ROW_TIMES_MAX * kind.row_seconds, "seconds")
-        return kind, span
+        return self.kind_within_limit(self.kind, span_to_range(span)), span
 
 
 class RecordsQuery(_LeastGrade, KindSpan):
     """Stored records of a data kind."""
 
+    ticker: _TableTicker
     format: Format = "json"
     after_end: bool = Field(default=False, description="Include funding after the market's stated end")
 
@@ -159,11 +195,17 @@ class BarSpan(SpanQuery):
 
     period: str = Field("1m", max_length=16, description="1m, 4h, 1d, 1w or whole seconds")
 
+    def within(self, now_ns: int | None = None) -> Range:
+        """Return the checked range. ``last`` counts back from the start of the running bar."""
+        with attribute_errors_to_parameter("period"):
+            period = checked_period(self.period)
+        return super().within(now_ns if self.last is None else align_down_ns(now_ns or time.time_ns(), period))
+
     def bars(self, rows_max: int) -> dict[str, Any]:
         """Return the checked arguments of ``history``."""
         with attribute_errors_to_parameter("period"):
             period = checked_period(self.period)
-        span = self.span(None if self.last is None else align_down_ns(time.time_ns(), period))
+        span = self.span()
         count = (align_up_ns(span["end"], period) - align_up_ns(span["start"], period)) // (period * SECOND_NS)
         if not count:
             raise ApiError(400, "INVALID_RANGE", "no bar starts in the range; widen it", self._range_parameter_name)
@@ -174,6 +216,7 @@ class BarSpan(SpanQuery):
 class BarsQuery(BarSpan):
     """Bars to return."""
 
+    ticker: _TableTicker
     format: Format = "json"
     fetch: bool = Field(True, description="Fetch missing ranges from the exchange first")
 

@@ -7,7 +7,9 @@ import re
 import tempfile
 import time
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cached_property
+from typing import Any
 
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -16,7 +18,6 @@ from relay_client.web.rights import CALLER
 
 __all__ = ["Ranges"]
 
-_PATHS = frozenset(f"/api/{name}" for name in ("history", "ticks", "records", "symbols", "statistics"))
 _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})", re.ASCII)
 _PART_BYTES = 2**20
 _KEPT_MAX = 8
@@ -62,17 +63,18 @@ class Ranges:
     first range is cached for the same caller's next ranges.
     """
 
-    def __init__(self, app: ASGIApp) -> None:
+    def __init__(self, app: ASGIApp, describe_api: Callable[[], dict[str, Any]]) -> None:
         self._app = app
+        self._describe_api = describe_api
         self._cache: dict[tuple[str, bytes, str], _BufferedResponse] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http" or scope["path"] not in _PATHS or scope["method"] not in ("GET", "HEAD"):
+        if scope["type"] != "http" or scope["method"] not in ("GET", "HEAD"):
             return await self._app(scope, receive, send)
         headers = Headers(scope=scope)
         is_head = scope["method"] == "HEAD"
         asked = _RANGE.fullmatch(headers.get("range", ""))
-        if not is_head and not (asked and any(asked.groups())):
+        if not ((is_head or (asked and any(asked.groups()))) and scope["path"] in self._table_paths):
             return await self._app(scope, receive, send)
         answer = await self._get_buffered_response(scope, receive, is_fresh=is_head)
         status = answer.status
@@ -95,6 +97,14 @@ class Ranges:
             for part in answer.parts(span):
                 await send({"type": "http.response.body", "body": part, "more_body": True})
         return await send({"type": "http.response.body"})
+
+    @cached_property
+    def _table_paths(self) -> frozenset[str]:
+        """The routes that return a table, which are those with the parameter ``format``."""
+        parameters = {
+            path: one.get("get", {}).get("parameters", ()) for path, one in self._describe_api()["paths"].items()
+        }
+        return frozenset(path for path, own in parameters.items() if any(one["name"] == "format" for one in own))
 
     async def _get_buffered_response(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _BufferedResponse:
         oldest_s = time.monotonic() - _KEPT_SECONDS

@@ -2,6 +2,7 @@
 
 import json
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +12,8 @@ from relay.protocol.recordings import checked_recording, since_by_series
 from relay.protocol.v1.market_pb2 import Market, Ticker24h
 from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest, RecordingState
 from relay.protocol.v1.request_pb2 import SymbolReply
+from relay_client.common.flow import run
+from relay_client.fetches.flows import select_named
 from tests.integration.relay_client.test_commands import relay
 
 LISTED = {
@@ -163,6 +166,11 @@ def test_an_asset_removes_markets_that_an_earlier_release_has_added(world, recor
     for name in ("KPEPE/USDC:USDC.HYPERLIQUID", "PEPE2/USDT.BINANCE"):
         recorded[name] = Recording(name=name, kinds=["tick"])
     assert (relay(world, "record", "remove", "PEPE").returncode, list(recorded)) == (0, ["PEPE2/USDT.BINANCE"])
+
+
+def test_an_asset_names_the_fetches_of_its_markets(client, recorded):
+    listed = [SimpleNamespace(name=name, end=1) for name in ("KPEPE/USDC:USDC.HYPERLIQUID", "PEPE2/USDT.BINANCE")]
+    assert run(select_named(client._context, listed, "pepe", timeout_s=None)) == listed[:1]
 
 
 def test_a_long_list_has_a_row_for_each_asset(world, recorded):

@@ -126,7 +126,7 @@ def test_a_range_without_rows_is_unchecked_and_bad_arguments_are_refused(client)
     assert (day.verdict, day.rows) == ("unchecked", 0)
     with pytest.raises(PeerError, match=r"TYPO/\* to match a stored ticker"):
         client.checks.verify([SOUND, "TYPO/*"], **SPAN)
-    for tickers in ([], "BTC"):
+    for tickers in ([], "BTC/USDT"):
         with pytest.raises(SettingsError):
             client.checks.verify(tickers)
     assert parse_verification_range(start=None, end=None, last=None, unit=None, now_ns=5 * DAY + 1) == Range(

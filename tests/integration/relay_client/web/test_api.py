@@ -99,7 +99,7 @@ def test_times_and_periods_as_people_type_them(http):
         (f"history?ticker={BTC}&last=1h&period=0", "period"),
         (f"history?ticker={BTC}&last=1h&format=xls", "format"),
         (f"history?ticker={BTC}&last=1h&peroid=5m", "peroid"),
-        (f"history?ticker={BTC}&ticker=ETH/USDT.BINANCE&last=1h", "ticker"),
+        (f"repaired?ticker={BTC}&ticker=ETH/USDT.BINANCE&last=1h", "ticker"),
         (f"history?ticker={BTC}&start=2020-01-01", "start"),
         (f"ticks?ticker={BTC}&last=2d", "last"),
         ("ticks?ticker=NO/SUCH.BINANCE&last=1h", "ticker"),

@@ -26,7 +26,7 @@ from relay_client.stored.books.fetching import BookFetch, daily_covering_ranges
 from relay_client.stored.books.flows import SAMPLE_DEPTH_MAX, open_book_rows, open_quotes
 from relay_client.stored.books.results import BookSamples
 from relay_client.stored.units import read_unit_text
-from relay_client.ticker_lists import ByTicker, expand_tickers, is_list_or_pattern
+from relay_client.ticker_lists import ByTicker, expand_tickers, names_several
 from relay_client.values.book import known_unit
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ def read_book_samples(
             "read the range in parts or with book_batches(), or run `relay job sample-books`",
             code=ErrorCode.TOO_MANY_ROWS,
         )
-    if not is_list_or_pattern(tickers):
+    if not names_several(tickers):
         return (yield from _fetch_and_read_samples(context, names[0], sampling, timeout_s))
     found = ByTicker[BookSamples]()
     unknown: dict[str, PeerError] = {}
@@ -276,7 +276,7 @@ def _ascending_order(times: Sequence[int]) -> pa.Array | None:
 def _expanded_tickers(
     context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, timeout_s: float | None
 ) -> Flow[list[str]]:
-    if not is_list_or_pattern(tickers):
+    if not names_several(tickers):
         return [tickers]  # type: ignore[list-item]
     since_ns = sampling.span.start_ns
     return (yield from expand_tickers(context, tickers, kind=BOOK.name, since_ns=since_ns, timeout_s=timeout_s))

@@ -1,9 +1,10 @@
 """Endpoints for order books and quotes."""
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Query, Request
 from fastapi.responses import JSONResponse, Response
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -20,7 +21,8 @@ from relay_client.common.flow import run_async
 from relay_client.common.times import parse_time_ns
 from relay_client.stored.books.flows import SAMPLE_DEPTH_MAX
 from relay_client.values.book import BookUnavailableError
-from relay_client.web.encoding import Format, pages_response
+from relay_client.web.encoding import Format
+from relay_client.web.market_tables import MarketRows, markets_response
 from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 from relay_client.web.queries import (
     SpanQuery,
@@ -93,19 +95,11 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         return JSONResponse(found.as_dict())
 
     @router.get("/book-samples", responses=BOOK_ROWS)
-    async def samples(query: Annotated[SamplesQuery, Query()]) -> Response:
+    async def samples(request: Request, query: Annotated[SamplesQuery, Query()]) -> Response:
         """The best levels of the stored book at regular times of up to one day; null where it is not known."""
-        span = _authorize_and_check_span(query)
-        with attribute_errors_to_parameter("every"):
-            every_ns = parse_interval_ns(query.every)
-        count = (span["end"] - span["start"]) // every_ns
-        query.check_size(count * query.depth, rows_max(query.format), "samples times depth")
-        with attribute_errors_to_parameter("ticker"):
-            reading = spool_samples(
-                client._context, span["ticker"], span_to_range(span), every_ns=every_ns, depth=query.depth
-            )
-            found = await _with_least_grade(client, await run_async(reading), span, query.grade)
-        return pages_response(found.pages, query.format, name=file_name(span, "book samples"), summary=found.summary)
+        limit = rows_max(query.format)
+        read = partial(_read_samples, client, limit)
+        return await markets_response(client, request, query, read, kind="book", rows_max=limit)
 
     @router.get("/depth-map")
     async def depth_map(query: Annotated[DepthMapQuery, Query()]) -> Response:
@@ -125,29 +119,55 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         return await run_async(reading)
 
     @router.get("/book-updates", responses=BOOK_ROWS)
-    async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
+    async def updates(request: Request, query: Annotated[TicksQuery, Query()]) -> Response:
         """The stored book at the start and its updates, with one row for each level."""
-        span = _authorize_and_check_span(query)
-        with attribute_errors_to_parameter("ticker"):
-            stored = await stored_count(client, KINDS["book"], span)
-            query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
-            found = await run_async(spool_updates(client._context, span["ticker"], span_to_range(span)))
-            found = await _with_least_grade(client, found, span, query.grade)
-        pages = _level_pages(found.pages)
-        return pages_response(pages, query.format, name=file_name(span, "book updates"), summary=found.summary)
+        limit = rows_max(query.format)
+        read = partial(_read_updates, client, limit)
+        return await markets_response(client, request, query, read, kind="book", rows_max=limit)
 
     @router.get("/quotes", responses=RECORDS)
-    async def quotes(query: Annotated[TicksQuery, Query()]) -> Response:
+    async def quotes(request: Request, query: Annotated[TicksQuery, Query()]) -> Response:
         """Stored best bids and asks of up to one day."""
-        span = _authorize_and_check_span(query)
-        with attribute_errors_to_parameter("ticker"):
-            report = await client.completeness(**span, kind=QUOTE.name, grade=query.grade)
-            query.check_size(report.stored, rows_max(query.format), "quotes")
-            found = await run_async(spool_records(client._context, QUOTE, report, span_to_range(span)))
-        pages = (page.select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"]) for page in found.pages)
-        return pages_response(pages, query.format, name=file_name(span, "quotes"), summary=found.summary)
+        limit = rows_max(query.format)
+        read = partial(_read_quotes, client, limit)
+        return await markets_response(client, request, query, read, kind=QUOTE.name, rows_max=limit)
 
     return router
+
+
+async def _read_samples(client: AsyncClient, rows_max: int, query: SamplesQuery) -> MarketRows:
+    span = _authorize_and_check_span(query)
+    with attribute_errors_to_parameter("every"):
+        every_ns = parse_interval_ns(query.every)
+    count = (span["end"] - span["start"]) // every_ns
+    query.check_size(count * query.depth, rows_max, "samples times depth")
+    with attribute_errors_to_parameter("ticker"):
+        reading = spool_samples(
+            client._context, span["ticker"], span_to_range(span), every_ns=every_ns, depth=query.depth
+        )
+        found = await _with_least_grade(client, await run_async(reading), span, query.grade)
+    return MarketRows(found.pages, count * query.depth, found.summary, file_name(span, "book samples"))
+
+
+async def _read_updates(client: AsyncClient, rows_max: int, query: TicksQuery) -> MarketRows:
+    span = _authorize_and_check_span(query)
+    with attribute_errors_to_parameter("ticker"):
+        stored = await stored_count(client, KINDS["book"], span)
+        query.check_size(stored, rows_max // _LEVELS_PER_UPDATE, "updates")
+        found = await run_async(spool_updates(client._context, span["ticker"], span_to_range(span)))
+        found = await _with_least_grade(client, found, span, query.grade)
+    pages = _level_pages(found.pages)
+    return MarketRows(pages, stored * _LEVELS_PER_UPDATE, found.summary, file_name(span, "book updates"))
+
+
+async def _read_quotes(client: AsyncClient, rows_max: int, query: TicksQuery) -> MarketRows:
+    span = _authorize_and_check_span(query)
+    with attribute_errors_to_parameter("ticker"):
+        report = await client.completeness(**span, kind=QUOTE.name, grade=query.grade)
+        query.check_size(report.stored, rows_max, "quotes")
+        found = await run_async(spool_records(client._context, QUOTE, report, span_to_range(span)))
+    pages = (page.select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"]) for page in found.pages)
+    return MarketRows(pages, found.pages.rows, found.summary, file_name(span, "quotes"))
 
 
 async def _with_least_grade(client: AsyncClient, found: StoredRows, span: dict[str, Any], grade: str) -> StoredRows:

@@ -4,16 +4,18 @@ import asyncio
 import time
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
-from typing import Annotated
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Query
 from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Caller, Role
-from relay.errors import RelayError
+from relay.errors import PeerError, RelayError
 from relay.model.graded_time import GradedTime
+from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range, subtract, union
+from relay.protocol.codes import ErrorCode
 from relay.tables.port import StoredSeries, StoredSource
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind, checked_period
@@ -22,16 +24,18 @@ from relay_client.common.times import from_ns, parse_time_ns
 from relay_client.stored.derived import find_derivable
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lives import cover_holes_after_market_end
+from relay_client.ticker_lists import given_names, is_only_of_asset
 from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.graded_cells import CellGrades, build_cell_grades
+from relay_client.web.market_tables import permitted_tickers
 from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 from relay_client.web.queries import (
     NAMES_HELP,
     NAMES_MAX,
-    KindSpan,
     MarketName,
+    MarketsKindSpan,
+    MarketsSpan,
     SeriesQuery,
-    SpanQuery,
     normalize_time_parameter,
 )
 from relay_client.web.rights import require_access
@@ -55,7 +59,6 @@ _SERIES_MAX = 200
 _SPANS_MAX = 200
 _WAIT_SECONDS = 120
 _HOLES_WAIT_SECONDS = 3
-_Name = Annotated[str, Query(min_length=1, max_length=200, description="A ticker, or a pattern with *")]
 _Names = Annotated[list[MarketName], Query(min_length=1, max_length=NAMES_MAX, description=NAMES_HELP)]
 _Within = Annotated[
     str | None,
@@ -180,7 +183,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
 
     @router.get("/inventory", response_model_exclude_unset=True)
     async def inventory(
-        tickers: _Name = "*",
+        tickers: _Names = ["*"],  # noqa: B006 - FastAPI copies a default
         last_day: Annotated[date | None, Query(ge=date(1990, 1, 1), le=date(2099, 1, 1))] = None,
         days: Annotated[int, Query(ge=1, le=366)] = 42,
         within: _Within = None,
@@ -280,25 +283,42 @@ def _fetch_routes(client: AsyncClient) -> APIRouter:
     router = APIRouter()
 
     @router.post("/fetch-ticks")
-    async def fetch_ticks(query: SpanQuery) -> FetchedTicks:
+    async def fetch_ticks(query: MarketsSpan) -> FetchedTicks:
         """Fetch the missing trades of up to one day. After two minutes the answer is 503, and the fetch continues."""
-        require_access(Role.READ, Role.SUBMIT, ticker=query.ticker)
-        span = query.span()
-        query.check_size((span["end"] - span["start"]) // SECOND_NS, DAY_NS // SECOND_NS, "seconds")
-        with attribute_errors_to_parameter("ticker"):
-            done = await client.fetch_ticks(**span, timeout=_WAIT_SECONDS)
-        return FetchedTicks(trades=done.trades, warning=done.warning)
+        done = await _fetch_rows(client, query, TICK.name)
+        return FetchedTicks(trades=done.rows, warning=done.warning)
 
     @router.post("/fetch-records")
-    async def fetch_records(query: KindSpan) -> FetchedRecords:
+    async def fetch_records(query: MarketsKindSpan) -> FetchedRecords:
         """Fetch the missing records of a data kind, such as `funding`. Otherwise like `/api/fetch-ticks`."""
-        require_access(Role.READ, Role.SUBMIT, ticker=query.ticker)
-        kind, span = query.records()
-        with attribute_errors_to_parameter("ticker"):
-            done = await client.fetch_records(**span, kind=kind.name, timeout=_WAIT_SECONDS)
-        return FetchedRecords(rows=done.rows, warning=done.warning)
+        return await _fetch_rows(client, query, query.kind)
 
     return router
+
+
+async def _fetch_rows(client: AsyncClient, query: MarketsSpan, kind_name: str) -> FetchedRecords:
+    """Fetch one market after the other. One of an asset is left out if its exchange does not serve the kind."""
+    require_access(Role.READ, Role.SUBMIT)
+    names = given_names(query.ticker)
+    within = query.within()
+    kind = query.kind_within_limit(kind_name, within)
+    tickers = await permitted_tickers(client, names, kind=kind.name, is_stored=False)
+    span: dict[str, Any] = {"start": within.start_ns, "end": within.end_ns, "unit": "ns", "timeout": _WAIT_SECONDS}
+    rows = 0
+    warnings = {}
+    for ticker in tickers:
+        with attribute_errors_to_parameter("ticker"):
+            try:
+                done = await client.fetch_records(ticker, kind=kind.name, **span)
+            except PeerError as error:
+                if error.code != ErrorCode.NOT_IMPLEMENTED or not is_only_of_asset(ticker, names):
+                    raise
+                warnings[ticker] = str(error)
+                continue
+        rows += done.rows
+        warnings[ticker] = done.warning
+    texts = [text if len(tickers) == 1 else f"{ticker}: {text}" for ticker, text in warnings.items() if text]
+    return FetchedRecords(rows=rows, warning="; ".join(texts))
 
 
 def _recording_routes(client: AsyncClient) -> APIRouter:

@@ -10,11 +10,14 @@ from relay_client.common.flow import run_async
 from relay_client.fetches import flows
 from relay_client.values.fetch import Fetch
 from relay_client.web.problems import ApiError, attribute_errors_to_parameter
+from relay_client.web.queries import NAMES_HELP, NAMES_MAX, MarketName
 from relay_client.web.rights import require_access
 
 __all__ = ["fetch_list_routes"]
 
-_Name = Annotated[str, Query(min_length=1, max_length=200, description="A fetch's id, a ticker, or a pattern with *")]
+_Names = Annotated[
+    list[MarketName], Query(min_length=1, max_length=NAMES_MAX, description=f"{NAMES_HELP}. Or a fetch's id")
+]
 
 
 def fetch_list_routes(client: AsyncClient) -> APIRouter:
@@ -26,12 +29,12 @@ def fetch_list_routes(client: AsyncClient) -> APIRouter:
         return await run_async(flows.find(client._context, owner_mark=_owner_mark(), timeout_s=None))
 
     @router.delete("/fetches", status_code=204)
-    async def cancel_fetches(name: _Name) -> None:
+    async def cancel_fetches(name: _Names) -> None:
         """Cancel fetches. What they have stored stays, and a recording goes on without its back-fill."""
         cancelling = flows.cancel(client._context, name, owner_mark=_owner_mark(), timeout_s=None)
         with attribute_errors_to_parameter("name"):
             if not await run_async(cancelling):
-                raise ApiError(404, "UNKNOWN_REQUEST", f"no unfinished fetch is named {name}", "name")
+                raise ApiError(404, "UNKNOWN_REQUEST", f"no unfinished fetch is named {', '.join(name)}", "name")
 
     return router
 

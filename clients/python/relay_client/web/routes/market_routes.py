@@ -3,9 +3,10 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Query, Request
 from fastapi.responses import JSONResponse, Response, StreamingResponse
 
 from relay.access.table import Role
@@ -18,6 +19,7 @@ from relay_client.market_flows import has_simulated_rows
 from relay_client.stored.outcome import Progress
 from relay_client.stored.result import History
 from relay_client.web.encoding import Format, plain, simulated_header, table_response, unit_summary
+from relay_client.web.market_tables import MarketRows, markets_response
 from relay_client.web.problems import api_error, attribute_errors_to_parameter
 from relay_client.web.queries import BarSpan, BarsQuery, file_name
 from relay_client.web.rights import require_access
@@ -31,6 +33,7 @@ from relay_client.web.settings import WebSettings
 __all__ = ["market_routes"]
 
 _WAIT_SECONDS = 120
+_Format = Annotated[Format, Query(alias="format")]
 _Text = Annotated[str, Query(max_length=64)]
 
 
@@ -41,15 +44,13 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         return settings.text_rows_max if form in ("json", "csv") else settings.rows_max
 
     @router.get("/history", responses=BARS)
-    async def history(query: Annotated[BarsQuery, Query()]) -> Response:
+    async def history(request: Request, query: Annotated[BarsQuery, Query()]) -> Response:
         """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
-        fetch = require_access(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
-        span = query.bars(rows_max(query.format))
-        with attribute_errors_to_parameter("ticker"):
-            bars = await client.history(**span, fetch=fetch, timeout=_WAIT_SECONDS)
-        name = file_name(span, format_period(span["period"]))
-        summary = _summary(bars) | unit_summary(await client.amount_unit(query.ticker))
-        return table_response(bars.to_arrow(), query.format, name=name, summary=summary)
+        limit = rows_max(query.format)
+        read = partial(_read_history, client, limit)
+        return await markets_response(
+            client, request, query, read, kind="ohlc", rows_max=limit, is_stored=not query.fetch
+        )
 
     @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
     async def fetch(query: BarSpan) -> Response:
@@ -71,21 +72,30 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         limit: Annotated[int, Query(ge=1, le=10_000)] = 1_000,
         *,
         contracts: bool = False,
+        form: _Format = "json",
     ) -> Response:
         """Markets that match `text`, which may be a name such as BTCUSDT."""
         require_access(Role.READ)
         with attribute_errors_to_parameter("exchange"):
             found = await client.symbols(text, exchange=exchange.upper(), contracts=contracts, limit=limit)
+        if form != "json":
+            return table_response(
+                found.to_arrow(), form, name="symbols", summary={"status": "OK", "notices": found.notices}
+            )
         return JSONResponse(await asyncio.to_thread(plain, {"rows": found, "notices": found.notices}))
 
     @router.get("/statistics", responses=STATISTICS)
-    async def statistics(exchange: _Text, *, contracts: bool = False) -> Response:
+    async def statistics(exchange: _Text, *, contracts: bool = False, form: _Format = "json") -> Response:
         """The last 24 hours of every market of an exchange."""
         if not (caller := require_access(Role.READ)).may_use_exchange(exchange.upper()):
             raise caller.outside_ticker_list_error(f"all of {exchange}")
         with attribute_errors_to_parameter("exchange"):
-            found = await asyncio.to_thread(plain, await client.statistics(exchange, contracts=contracts))
-        return JSONResponse(found, headers=simulated_header(is_simulated=(await client.probe()).is_simulated))
+            found = await client.statistics(exchange, contracts=contracts)
+        is_simulated = (await client.probe()).is_simulated
+        if form != "json":
+            summary = {"status": "OK", "is_simulated": is_simulated}
+            return table_response(found.to_arrow(), form, name=f"{exchange} statistics", summary=summary)
+        return JSONResponse(await asyncio.to_thread(plain, found), headers=simulated_header(is_simulated=is_simulated))
 
     @router.get("/simulated", include_in_schema=False)
     async def simulated(ticker: _Text) -> dict[str, bool]:
@@ -97,6 +107,16 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         return {"stored": is_stored, "live": (await client.probe()).simulates(ticker)}
 
     return router
+
+
+async def _read_history(client: AsyncClient, rows_max: int, query: BarsQuery) -> MarketRows:
+    fetch = require_access(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
+    span = query.bars(rows_max)
+    with attribute_errors_to_parameter("ticker"):
+        bars = await client.history(**span, fetch=fetch, timeout=_WAIT_SECONDS)
+    name = file_name(span, format_period(span["period"]))
+    summary = _summary(bars) | unit_summary(await client.amount_unit(query.ticker))
+    return MarketRows([bars.to_arrow()], len(bars), summary, name)
 
 
 def _summary(bars: History) -> dict[str, Any]:

@@ -12,7 +12,10 @@ from fastapi import APIRouter, Query, WebSocket, WebSocketDisconnect
 from relay.access.policy import authorize_subscription
 from relay.access.table import Caller, Role
 from relay.protocol.topics import parse_feed_subscription, split_feed
+from relay_client.async_client import AsyncClient
+from relay_client.common.flow import run_async
 from relay_client.live.options import parse_topics
+from relay_client.ticker_lists import expand_topics
 from relay_client.web.hub import SubscriptionHub
 from relay_client.web.logins import Logins
 from relay_client.web.outbox import SendQueue, Update
@@ -28,13 +31,15 @@ _FRAME_INTERVAL_S = 0.05
 _POLICY_VIOLATION = 1008
 
 
-def stream_routes(hub: SubscriptionHub, logins: Logins) -> APIRouter:
+def stream_routes(client: AsyncClient, hub: SubscriptionHub, logins: Logins) -> APIRouter:
     router = APIRouter(tags=["markets"])
     feeds_by_user: defaultdict[str, list[set[str]]] = defaultdict(list)
 
     @router.get("/stream", status_code=101)
     async def stream(topic: Annotated[list[str], Query(max_length=_TOPICS_MAX)]) -> None:
         """A WebSocket of live data. A topic is `TICKER`, `TICKER|ohlc:SECONDS` or `EXCHANGE|ticker24h`.
+
+        A pattern or an asset in place of the ticker stands for its present markets.
 
         Each frame is a JSON array of messages with `type` and `topic`; an empty array is a heartbeat. A client that
         falls behind gets the newest message of each type, and a `conflated` message with the number dropped.
@@ -56,7 +61,11 @@ def stream_routes(hub: SubscriptionHub, logins: Logins) -> APIRouter:
             return now is not None and (now.user.roles, now.user.tickers) == (caller.user.roles, caller.user.tickers)
 
         caller = require_access(Role.SUBSCRIBE)
-        topics = _checked_topics(socket.query_params.getlist("topic"))
+        asked = socket.query_params.getlist("topic")
+        if len(asked) <= _TOPICS_MAX:
+            with attribute_errors_to_parameter("topic"):
+                asked = await run_async(expand_topics(client._context, asked, timeout_s=None))
+        topics = _checked_topics(asked)
         with _enforce_user_limits(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
             await socket.accept()
             sender = asyncio.create_task(_run_send_loop(socket, outbox, ready, is_admitted))

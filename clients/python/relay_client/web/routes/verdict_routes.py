@@ -10,13 +10,12 @@ from relay.access.table import Role
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay_client.async_client import AsyncClient
-from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import run_async
 from relay_client.common.times import parse_time_ns
-from relay_client.stored.verdicts import read_verdicts
+from relay_client.stored.verdicts import read_named_verdicts
 from relay_client.values.verification import VerifiedDay
 from relay_client.web.problems import attribute_errors_to_parameter
-from relay_client.web.queries import normalize_time_parameter
+from relay_client.web.queries import NAMES_HELP, NAMES_MAX, MarketName, RangeQuery, normalize_time_parameter
 from relay_client.web.rights import require_access
 
 __all__ = ["verdict_routes"]
@@ -30,13 +29,16 @@ class VerdictsQuery(BaseModel):
 
     model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
 
-    tickers: str = Field("*", min_length=1, max_length=200, description="A ticker, or a pattern with *")
+    tickers: list[MarketName] = Field(["*"], min_length=1, max_length=NAMES_MAX, description=NAMES_HELP)
     start: str | None = Field(None, max_length=64, description="Inclusive; the first day by default")
     end: str | None = Field(None, max_length=64, description="Exclusive; after the last day by default")
+    last: str | None = Field(None, max_length=64, description="Instead of start: 15m, 6h or 7d before the end")
     verdict: _Verdict | None = Field(None, description="Only the days with this one")
 
     def span(self) -> Range:
         """Return the checked range."""
+        if self.last is not None:
+            return RangeQuery(start=self.start, end=self.end, last=self.last).within()
         edges = []
         for name, text, usual_ns in (("start", self.start, 0), ("end", self.end, TIME_NS_MAX)):
             with attribute_errors_to_parameter(name):
@@ -91,8 +93,9 @@ def verdict_routes(client: AsyncClient) -> APIRouter:
         caller = require_access(Role.READ)
         span = query.span()
         with attribute_errors_to_parameter("tickers"):
-            pattern = checked_pattern(query.tickers)
-            read = read_verdicts(client._context, pattern, span, verdict=query.verdict or "", timeout_s=None)
+            read = read_named_verdicts(
+                client._context, query.tickers, span, verdict=query.verdict or "", timeout_s=None
+            )
             days = [day for day in await run_async(read) if caller.may_use(day.ticker)]
         return Verdicts(days=list(map(_day_verdict, days)), differences=_newest_differences(days))
 
