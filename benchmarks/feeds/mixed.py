@@ -1,8 +1,8 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
 ``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``cost``, ``peers``, ``bytes``, ``exchange``,
-``exchanges``, ``live``, ``latency`` and ``lanes``, and ``MIXED_WORKS`` among
-``quotes``, ``books``, ``trades`` and ``mix``.
+``exchanges``, ``live``, ``latency``, ``lanes`` and ``formats``. ``MIXED_WORKS`` selects among ``quotes``, ``books``,
+``trades`` and ``mix``, and ``MIXED_EXCHANGES`` among the exchanges of the last two parts.
 """
 
 from __future__ import annotations
@@ -37,15 +37,18 @@ from benchmarks.report import Report
 __all__ = ["run"]
 
 _RELEASE = "96f25baf"
-_PARTS = "current raw release cost peers bytes exchange exchanges live latency lanes"
+_PARTS = "current raw release cost peers bytes exchange exchanges live latency lanes formats"
 _COMPARED_PARTS = {"release", "cost", "exchange", "latency"}
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
     "current": {"mix": 50_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
     "without raw messages": {"mix": 50_000},
+    "BITGET": {"mix": 50_000},
+    "GATE": {"mix": 50_000},
     "release": {"mix": 50_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
+_FORMATS = ("BITGET", "GATE")
 _STEP = 1.15
 _HALVED_STEP = ("mix", "trades")
 """Their ratio is too near its goal for whole steps."""
@@ -76,9 +79,13 @@ class _Recorder:
         self._path = None
 
     def _started(self) -> RecorderPath:
-        self._path = RecorderPath(self._markets)
+        self._path = RecorderPath(self._markets, name=self._name if self._name in _FORMATS else "BINANCE")
         self._path.start(self._release, keeps_raw=self._name != "without raw messages")
         return self._path
+
+    def ingestor_counters(self) -> Mapping[str, int]:
+        """Return the counters since the platform's last start."""
+        return {} if self._path is None else self._path.ingestor_counters()
 
     def cold_trial(self, rate: int, seconds: int) -> Trial:
         """Offer the mix to a new platform, as soon as it has subscribed."""
@@ -166,6 +173,8 @@ def run(*, quick: bool) -> Report:
         rates = _current(report, markets, quick=quick) if "current" in parts else {}
         if "raw" in parts and rates:
             _without_raw(report, rates["mix"], markets, quick=quick)
+        if "formats" in parts:
+            _formats(report, rates, markets, quick=quick)
         if "release" in parts and release:
             _release(report, rates, markets, release, quick=quick)
         if "cost" in parts and release:
@@ -236,6 +245,20 @@ def _without_raw(report: Report, rate: int, markets: int, *, quick: bool) -> Non
     finally:
         recorder.close()
     report.ratio("mix_to_mix_without_raw_messages", rate / without, goal_min=0.85)
+
+
+def _formats(report: Report, rates: Mapping[str, int], markets: int, *, quick: bool) -> None:
+    """Search the highest rate of the mix in other exchanges' formats."""
+    chosen = os.environ.get("MIXED_EXCHANGES", " ".join(_FORMATS)).upper().split()
+    for name in [name for name in _FORMATS if name in chosen]:
+        with closing(_Recorder(report, name, markets)) as recorder:
+            best = recorder.sustained(["mix"], quick=quick)["mix"]
+            counters = recorder.ingestor_counters()
+        messages = f"live.{name.lower()}.messages"
+        share = round(counters.get(f"{messages}.native", 0) / counters[messages], 4) if messages in counters else None
+        report.add(f"{name}, the highest rate", rate=best.rate, cpu_us_a_message=best.cpu_us, share_in_lanes=share)
+        if rates:
+            report.ratio(f"mix_of_{name.lower()}_to_binance", best.rate / rates["mix"], goal_min=0.6)
 
 
 def _cost(report: Report, markets: int, release: Mapping[str, str], *, quick: bool) -> None:

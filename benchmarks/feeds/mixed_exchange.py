@@ -22,22 +22,23 @@ import threading
 import time
 from bisect import bisect_right
 from collections import Counter, deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from aiohttp import web
 
+from benchmarks.feeds.declared_mix import Reply
 from benchmarks.feeds.past_trades import SentTrades
 from benchmarks.feeds.real_mix import BEST, FIRST_NUMBER, STREAMS, Message, real_mix, text_of
 from benchmarks.feeds.rendered_exchange import DIGITS, Server, serve
 from benchmarks.feeds.tls_socket import PING, PONG, TEXT, TlsSocket, frame
 from tests.support.tls import certificate
 
-__all__: list[str] = []
+__all__ = ["FrameFormat", "MixedServer"]
 
 _PAUSE_S = 0.001
 _STEP_MAX = 4_000
@@ -48,9 +49,31 @@ _KINDS = {stream: kind for kind, stream in STREAMS.items()}
 _HELD_S = {"tick": 0.0, "quote": 0.0, "book": 0.1}
 """Binance sends deltas every 100 ms."""
 _TIME = 10**15
-_NUMBERS = re.compile(rb'"[tuU]":(?=%d)\d*(\d{12})' % FIRST_NUMBER)
-_TIMES = re.compile(rb'"[ET]":(%d)' % _TIME)
 Array = np.ndarray[Any, Any]
+
+
+class FrameFormat(NamedTuple):
+    """How messages are rendered, and where they are patched.
+
+    Attributes:
+        numbers: find the last twelve digits of ids and sequences, by what these differ from the message's number.
+        times: finds ``time_groups`` times four digits of each time.
+    """
+
+    text: Callable[[Message], bytes]
+    numbers: Mapping[int, re.Pattern[bytes]]
+    times: re.Pattern[bytes]
+    time_unit_us: int
+    time_groups: int
+
+
+_BINANCE = FrameFormat(
+    lambda message: text_of(message, FIRST_NUMBER, _TIME),
+    {0: re.compile(rb'"[tuU]":(?=%d)\d*(\d{12})' % FIRST_NUMBER)},
+    re.compile(rb'"[ET]":(%d)' % _TIME),
+    time_unit_us=1,
+    time_groups=4,
+)
 
 
 class _Track:
@@ -60,7 +83,8 @@ class _Track:
         prepared: the position up to which frames have their numbers and times.
     """
 
-    def __init__(self, messages: list[Message]) -> None:
+    def __init__(self, messages: list[Message], frame_format: FrameFormat) -> None:
+        self.format = frame_format
         self.messages = messages
         self.at_s = [one.at_s for one in messages]
         self.markets = np.array([one.market for one in messages])
@@ -72,9 +96,9 @@ class _Track:
         self._ranks = np.array(ranks)
         self._totals = np.array([seen[one.market] for one in messages])
         self._checksums = np.cumsum([0, *(one.checksum for one in messages)])
-        self.frames = [frame(TEXT, text_of(one, FIRST_NUMBER, _TIME)) for one in messages]
-        self.number_places = self._places(_NUMBERS)
-        self.time_places = self._places(_TIMES)
+        self.frames = [frame(TEXT, frame_format.text(one)) for one in messages]
+        self.number_places = {offset: self._places(pattern) for offset, pattern in frame_format.numbers.items()}
+        self.time_places = self._places(frame_format.times)
         self.position = 0
         self.prepared = 0
 
@@ -105,15 +129,20 @@ class _Frames:
         self._view = memoryview(self._bytes)
         self._offsets = self._starts.tolist()
         self._ranks = np.searchsorted(self._indexes, np.arange(len(track.messages) + 1)).tolist()
-        self._number_places = track.number_places[self._indexes] + self._starts[:-1, None]
+        self._number_places = {
+            offset: places[self._indexes] + self._starts[:-1, None] for offset, places in track.number_places.items()
+        }
         self._time_places = track.time_places[self._indexes] + self._starts[:-1, None]
 
     def prepare(self, cycle: int, first: int, times_us: Array) -> None:
         """Number the frames among the track's messages from an index on, and give them these times."""
         start, end = np.searchsorted(self._indexes, (first, first + len(times_us)))
         indexes = self._indexes[start:end]
-        self._patch(self._number_places[start:end], self._track.numbers(cycle, indexes), 3)
-        self._patch(self._time_places[start:end], times_us[indexes - first], 4)
+        numbers = self._track.numbers(cycle, indexes)
+        for offset, places in self._number_places.items():
+            self._patch(places[start:end], numbers + offset, 3)
+        times = times_us[indexes - first] // self._track.format.time_unit_us
+        self._patch(self._time_places[start:end], times, self._track.format.time_groups)
 
     def between(self, first: int, end: int) -> list[memoryview]:
         """Return the frames among a range of the track's messages, in the pieces in which they are written."""
@@ -134,24 +163,12 @@ class _Connection:
 
     def __init__(self, tls_socket: TlsSocket, port: int) -> None:
         self.socket = tls_socket
-        self.answers: deque[bytes] = deque()
+        self.received: deque[tuple[int, bytes]] = deque()
         self.markets: dict[str, set[int]] = {}
         self.frames: dict[str, _Frames] = {}
         self.changed: set[str] = set()
         self.port = port
         self.is_cut = False
-
-    def take(self, opcode: int, payload: bytes) -> None:
-        """Queue the answer to a client's message."""
-        if opcode == PING:
-            self.answers.append(frame(PONG, payload))
-        elif opcode == TEXT:
-            asked = json.loads(payload)
-            for name in asked["params"] if asked["method"] == "SUBSCRIBE" else ():
-                kind = _KINDS[name.partition("@")[2]]
-                self.markets.setdefault(kind, set()).add(int(name[1:5]))
-                self.changed.add(kind)
-            self.answers.append(frame(TEXT, json.dumps({"result": None, "id": asked["id"]}).encode()))
 
     def send(self, pieces: Iterable[bytes | memoryview]) -> None:
         """Write, unless the consumer has gone."""
@@ -161,17 +178,21 @@ class _Connection:
             self.socket.write(pieces)
 
 
-class _Mixed(Server):
+class MixedServer(Server):
+    """A subclass for another exchange overrides :meth:`reply` and :meth:`market_data`."""
+
     # Old orders in the recorded book are finer than the market's step, and such a delta is stored as a whole book.
     step_size = "0.000001"
 
-    def __init__(self, tickers: int, folder: Path, spread_rate: int = 0) -> None:
+    def __init__(self, tickers: int, folder: Path, spread_rate: int = 0, frame_format: FrameFormat = _BINANCE) -> None:
         super().__init__(tickers)
         self._certificate = certificate(folder)
         self._changing = threading.Lock()
         mix = real_mix(tickers, spread_rate)
         self._book = mix.book
-        self._tracks = {kind: _Track([one for one in mix.messages if one.kind == kind]) for kind in STREAMS}
+        self._tracks = {
+            kind: _Track([one for one in mix.messages if one.kind == kind], frame_format) for kind in STREAMS
+        }
         self._cycle_s = mix.messages[-1].at_s + _PAUSE_S
         self._past = SentTrades(self._tracks["tick"].messages, self._cycle_s)
         self._kinds = list(STREAMS)
@@ -188,6 +209,7 @@ class _Mixed(Server):
         return int(listener.getsockname()[1])
 
     async def rest(self, request: web.Request) -> web.Response:
+        """Answer a request of the platform or of the benchmark."""
         name = request.match_info["name"]
         if name == "exchangeInfo":
             limit = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "limit": 600_000}
@@ -204,10 +226,20 @@ class _Mixed(Server):
             sent = {kind: track.truth() for kind, track in self._tracks.items()}
             status = {"streams": streams, "snapshots": self._snapshots, "behind_s": self._behind_s}
             return web.json_response({"sent": sent, **status})
-        answer = self._market_data(name, request)
+        answer = self.market_data(name, request)
         return await super().rest(request) if answer is None else answer
 
-    def _market_data(self, name: str, request: web.Request) -> web.Response | None:
+    def reply(self, request: bytes) -> Reply:
+        """Answer a socket's request. It runs in the sending thread, between two messages."""
+        asked = json.loads(request)
+        texts = [json.dumps({"result": None, "id": asked["id"]}).encode()]
+        if asked["method"] != "SUBSCRIBE":
+            return Reply(texts)
+        names = asked["params"]
+        return Reply(texts, _KINDS[names[0].partition("@")[2]], [int(name[1:5]) for name in names])
+
+    def market_data(self, name: str, request: web.Request) -> web.Response | None:
+        """Answer a REST request about markets; None for any other."""
         if name in ("aggTrades", "historicalTrades", "trades"):
             return web.json_response(self._past.answer(request.query, self._tracks["tick"].position))
         if name == "ticker/bookTicker":
@@ -216,7 +248,7 @@ class _Mixed(Server):
             last_s = max(self._past.filled.values(), default=time.monotonic())
             return web.json_response({"markets": len(self._past.filled), "since_last_s": time.monotonic() - last_s})
         if name == "depth":
-            return web.json_response(self._snapshot(int(request.query["symbol"][1:5])))
+            return web.json_response(self.snapshot(int(request.query["symbol"][1:5])))
         return None
 
     def _best_prices(self, symbol: str | None) -> web.Response:
@@ -238,12 +270,20 @@ class _Mixed(Server):
             connection.socket.accept()
             with self._changing:
                 self._connections = [*self._connections, connection]
-            for opcode, payload in connection.socket.messages():
-                connection.take(opcode, payload)
+            for message in connection.socket.messages():
+                connection.received.append(message)
         with self._changing:
             self._connections = [one for one in self._connections if one is not connection]
 
-    def _snapshot(self, market: int) -> dict[str, Any]:
+    def last_number(self, kind: str, market: int) -> int:
+        """Return the id or sequence of a market's last message of a kind."""
+        track = self._tracks[kind]
+        cycles, index = divmod(track.position, len(track.messages))
+        own = np.flatnonzero(track.markets == market)
+        return FIRST_NUMBER + cycles * len(own) + int(np.searchsorted(own, index))
+
+    def snapshot(self, market: int) -> dict[str, Any]:
+        """Return a market's present book, as Binance does."""
         self._snapshots += 1
         track = self._tracks["book"]
         cycles, index = divmod(track.position, len(track.messages))
@@ -275,8 +315,18 @@ class _Mixed(Server):
 
     def _answer(self) -> None:
         for connection in self._connections:
-            while connection.answers:
-                connection.send([connection.answers.popleft()])
+            while connection.received:
+                opcode, payload = connection.received.popleft()
+                if opcode == PING:
+                    connection.send([frame(PONG, payload)])
+                elif opcode == TEXT:
+                    self._subscribe(connection, self.reply(payload))
+
+    def _subscribe(self, connection: _Connection, reply: Reply) -> None:
+        connection.send([frame(TEXT, text) for text in reply.texts])
+        if reply.markets:
+            connection.markets.setdefault(reply.kind, set()).update(reply.markets)
+            connection.changed.add(reply.kind)
 
     def _play(self, rate: int) -> None:
         """Play the recording so much faster that its kinds have this rate on average."""
@@ -327,4 +377,5 @@ class _Mixed(Server):
 
 
 if __name__ == "__main__":
-    asyncio.run(serve(int(sys.argv[1]), _Mixed(int(sys.argv[2]), Path(sys.argv[3]), *map(int, sys.argv[4:]))))
+    spread = int(sys.argv[4]) if sys.argv[4:] else 0
+    asyncio.run(serve(int(sys.argv[1]), MixedServer(int(sys.argv[2]), Path(sys.argv[3]), spread)))

@@ -16,6 +16,8 @@ from collections.abc import Sequence
 from itertools import groupby, islice
 from typing import Any, NamedTuple, cast
 
+from structlog.testing import capture_logs
+
 from benchmarks.feeds.declared_mix import DeclaredMix
 from benchmarks.feeds.memory_ingestor import MemoryIngestor, MemorySocket, MovedLoop
 from benchmarks.feeds.real_mix import BEST, FIRST_NUMBER, Message, Mix, real_mix
@@ -73,7 +75,9 @@ def lane_cost(exchange: str, mix: Mix, markets: int, count: int, *, has_lanes: b
     """Play up to so many messages of the mix to a new ingestor."""
     loop = MovedLoop()
     try:
-        return loop.run_until_complete(_play(DeclaredMix(exchange), mix, markets, count, has_lanes=has_lanes))
+        # Each feed would log its start and its end.
+        with capture_logs():
+            return loop.run_until_complete(_play(DeclaredMix(exchange), mix, markets, count, has_lanes=has_lanes))
     finally:
         loop.close()
         gc.unfreeze()

@@ -81,13 +81,18 @@ class RecorderPath(TickPath):
 
     Args:
         spread_rate: see :func:`~benchmarks.feeds.real_mix.real_mix`.
+        name: the exchange whose format is played: BINANCE, BITGET or GATE.
 
     Attributes:
         socket_port: of the exchange's sockets, which use TLS.
     """
 
-    def __init__(self, markets: int, spread_rate: int = 0) -> None:
-        super().__init__(markets, "benchmarks.feeds.mixed_exchange", str(spread_rate))
+    def __init__(self, markets: int, spread_rate: int = 0, name: str = "BINANCE") -> None:
+        if name == "BINANCE":
+            super().__init__(markets, "benchmarks.feeds.mixed_exchange", str(spread_rate))
+        else:
+            super().__init__(markets, "benchmarks.feeds.declared_exchange", str(spread_rate), name)
+        self._name = name
         self._kinds: Sequence[str] = tuple(STREAMS)
         tls = self.ask("tls")
         self.socket_port: int = tls["port"]
@@ -123,6 +128,7 @@ class RecorderPath(TickPath):
             "RELAY_UP_LIVE": "true",
             "RELAY_INGESTOR_BINANCE_SOCKET_URL": f"wss://localhost:{self.socket_port}",
             "SSL_CERT_FILE": str(self._authorities),
+            **self._declared_settings(),
             **(more or {}),
         }
         if not release:
@@ -132,11 +138,21 @@ class RecorderPath(TickPath):
         self.start_platform(release, more=settings, slots=len(STREAMS) * markets if release else None)
         await_class_archive(self.data_folder)
 
+    def _declared_settings(self) -> dict[str, str]:
+        """Return the settings that give a declared exchange the stand-in for each of its hosts."""
+        if self._name == "BINANCE":
+            return {}
+        keys = ["SOCKET_URL", "CONTRACTS_SOCKET_URL"] if self._name == "GATE" else ["SOCKET_URL"]
+        urls = dict.fromkeys(keys, f"wss://localhost:{self.socket_port}")
+        urls["BASE_URL"] = f"http://127.0.0.1:{self.exchange.port}"
+        settings = {f"RELAY_INGESTOR_EXCHANGE__{self._name}__{key}": url for key, url in urls.items()}
+        return settings | {"RELAY_UP_EXCHANGES": json.dumps([self._name])}
+
     def record(self) -> None:
         """Add the recording. Return once every feed is subscribed and every book has its snapshot."""
         markets = len(self.exchange.symbols)
         request_port, subscribe_port = self.address.split(",")
-        command = [*RELAY, "record", "add", "*.BINANCE", "--timeout=300", *(f"--kind={kind}" for kind in STREAMS)]
+        command = [*RELAY, "record", "add", f"*.{self._name}", "--timeout=300", *(f"--kind={kind}" for kind in STREAMS)]
         command += [f"--request-port={request_port}", f"--subscribe-port={subscribe_port}"]
         subprocess.run(command, env=os.environ | self._release, check=True, stdout=subprocess.DEVNULL)
 

@@ -156,7 +156,11 @@ class Server:
 async def serve(port: int, server: Server) -> None:
     """Serve until standard input ends."""
     application = web.Application()
-    routes = {"/api/v3/{name:.*}": server.rest, "/rate/{rate}": server.rate, "/{path:stream|ws.*}": server.stream}
+    routes = {
+        "/api/{version}/{name:.*}": server.rest,
+        "/rate/{rate}": server.rate,
+        "/{path:stream|ws.*}": server.stream,
+    }
     application.add_routes([web.get(path, handler) for path, handler in routes.items()])
     runner = web.AppRunner(application, access_log=None)
     await runner.setup()
