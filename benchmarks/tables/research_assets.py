@@ -41,7 +41,7 @@ _QUERY = f"""
                  sum(amount) FILTER (position_side = 'short') shorts FROM liquidations GROUP BY ALL)
     SELECT *, (bid + ask) / 2 mid, (ask - bid) / mid spread, mid / spot - 1 basis
     FROM q LEFT JOIN d USING (ticker, hour) LEFT JOIN t USING (ticker, hour) LEFT JOIN l USING (ticker, hour)
-    WHERE hour < (SELECT max(hour) FROM q) ORDER BY hour, ticker
+    ORDER BY hour, ticker
 """
 
 

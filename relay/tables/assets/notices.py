@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from relay.model.kinds.registry import DERIVATIVE, FUNDING, OPEN_INTEREST, QUOTE, TICK, kind_word
+from relay.model.kinds.registry import DERIVATIVE, FUNDING, QUOTE, TICK, kind_word
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import length_ns
@@ -43,16 +43,18 @@ def grid_notices(grid: AssetGrid) -> list[str]:
     """Return the plan's notices, and those of each market. Ordinary missing time is only in the rows."""
     notices = plan_notices(grid.plan)
     is_quoted = grid.is_expected("mid")[:, 1:]
-    has_interest = grid.is_expected("open_interest").any()
+    has_interest = grid.is_expected("open_interest")
+    lacks_interest = (grid.counts & ~has_interest & has_interest.any(axis=0) & (grid.types != "spot")[:, None])[:, 1:]
     for index, market in enumerate(grid.plan.markets):
         if not grid.counts[index, 1:].any():
             continue
         texts = list(_market_notices(grid, index))
         if is_quoted[index].any() and np.isnan(grid.values["mid"][index]).all():
             texts.append(f"has no quote at any of these times, by the clock {grid.plan.query.clock!r}")
-        is_contract = market.market_type != "spot"
-        if has_interest and is_contract and market.first_ns(DERIVATIVE, OPEN_INTEREST) > grid.times[-1]:
-            texts.append("is not in the total of open interest: its derivative tickers are not recorded")
+        uncounted = grid.times[1:][lacks_interest[index]]
+        if len(uncounted):
+            within = f"from {format_ns(int(uncounted[0]))} to {format_ns(int(uncounted[-1]))}"
+            texts.append(f"is not in the total of open interest {within}: its own is neither recorded nor fetched")
         notices += [f"{market.ticker} {text}" for text in texts]
     return [*notices, *name_notices(grid), *value_notices(grid).values()]
 

@@ -251,6 +251,14 @@ def test_a_market_is_expected_while_it_is_recorded_and_a_subscription_changes_no
     assert (column(found, "ticker").count(looked_at), "from a subscription" in found.warning) == (1, True)
 
 
+def test_a_contract_whose_open_interest_does_not_reach_back_as_far_as_its_prices_is_named(stored, client):
+    late = perpetual("LATE", "BYBIT")
+    stored.load_bars(late, steps(0, 5 * H, H), 3)
+    stored.store(tickers(perpetual("LATE", "BINANCE"), steps(0, 6 * H), 3.0), tickers(late, steps(4 * H, 6 * H), 3.0))
+    [notice] = client.across("LATE", **span(H, 6 * H), every="1h").notices
+    assert notice.startswith(f"{late} is not in the total of open interest from 2025-09-01T01:00:00Z to 2025-09-01T03")
+
+
 def test_reads_skip_the_time_between_an_old_import_and_a_recording(stored, client):
     stored.load_bars("GAP/USDT.BINANCE", steps(-900 * D, -900 * D + 9 * M, M), 3)
     stored.store(quotes("GAP/USDT.BINANCE", steps(0, 10 * M), 3.0))
