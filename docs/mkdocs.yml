@@ -17,6 +17,7 @@ nav:
       - docs/tutorial.md
       - docs/install.md
       - docs/concepts.md
+      - docs/names.md
       - docs/troubleshooting.md
   - Guides:
       - docs/record-for-months.md
