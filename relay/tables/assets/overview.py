@@ -23,10 +23,10 @@ from relay.tables.assets.frames import SAMPLE_COLUMNS
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import AssetMarket, unknown_values
 from relay.tables.assets.notices import value_notices
-from relay.tables.assets.paid_funding import paid_until_ns, ranked, ranking_row
+from relay.tables.assets.paid_funding import ranked, ranking_row
 from relay.tables.assets.plan import AssetPlan, AssetReads, plan_all_assets
 from relay.tables.assets.query import AssetQuery
-from relay.tables.assets.settlements import Settlements
+from relay.tables.assets.settlements import Settlements, paid_until_ns
 from relay.tables.assets.sizes import with_size_checked_by
 from relay.tables.assets.states import Readings, first_known
 from relay.tables.port import TableReader

@@ -11,8 +11,7 @@ import pyarrow.compute as pc
 
 from relay.errors import PeerError
 from relay.model.kinds.registry import FUNDING
-from relay.model.periods import HOUR_NS, SECOND_NS
-from relay.model.range_array import RangeArray
+from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
@@ -23,15 +22,12 @@ from relay.tables.assets.listings import Evidence
 from relay.tables.assets.markets import AssetMarket
 from relay.tables.assets.plan import AssetPlan, AssetReads, plan_all_assets
 from relay.tables.assets.query import AssetQuery
-from relay.tables.assets.settlements import Settlements
+from relay.tables.assets.settlements import Settlements, paid_until_ns
 from relay.tables.assets.states import Readings
 from relay.tables.assets.totals import funding_spread_rows
 from relay.tables.port import TableReader
 
-__all__ = ["paid_until_ns", "rank_by_paid_funding", "ranked", "ranking_row"]
-
-_FETCH_LAG_NS = 3 * HOUR_NS
-"""A recording fetches settlements about once an hour. A market that is further behind is missing."""
+__all__ = ["rank_by_paid_funding", "ranked", "ranking_row"]
 
 
 def rank_by_paid_funding(tables: TableReader, template: AssetQuery, span: Range) -> tuple[pa.Table, list[str]]:
@@ -60,13 +56,6 @@ def rank_by_paid_funding(tables: TableReader, template: AssetQuery, span: Range)
         periods = float(edges[1] - edges[0]) / template.funding_period_ns
         rows.append(row.append_column("paid_spread", pc.multiply(row["spread"], periods)))
     return ranked(rows), []
-
-
-def paid_until_ns(markets: Sequence[AssetMarket], at_ns: int) -> int:
-    """Return the last time up to another for which the settlements of all markets have been fetched."""
-    recent = Range(at_ns - _FETCH_LAG_NS, at_ns + 1)
-    covered = (RangeArray.of(one.series[FUNDING.name].covered) for one in markets if FUNDING.name in one.series)
-    return min((int(own.ends[-1]) - 1 for ranges in covered if (own := ranges.inside(recent))), default=at_ns)
 
 
 def ranking_row(grid: AssetGrid) -> pa.Table:

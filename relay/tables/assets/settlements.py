@@ -6,17 +6,28 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from relay.model.periods import DAY_NS, MINUTE_NS
+from relay.model.kinds.registry import FUNDING
+from relay.model.periods import DAY_NS, HOUR_NS, MINUTE_NS
+from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
-from relay.tables.assets.markets import Flags, Floats, unknown_values
+from relay.tables.assets.markets import AssetMarket, Flags, Floats, unknown_values
 from relay.tables.read.quote_joins import ProvedTime
 from relay.tables.read.rows_before import Times
 
-__all__ = ["SETTLEMENT_COLUMNS", "SETTLEMENT_REACH_NS", "Settlements"]
+__all__ = ["SETTLEMENT_COLUMNS", "SETTLEMENT_REACH_NS", "Settlements", "paid_until_ns"]
 
 SETTLEMENT_COLUMNS = ("time_ns", "rate", "interval_seconds", "is_special")
 SETTLEMENT_REACH_NS = 2 * DAY_NS
 """The rows from this long before a time include its last settlement and the one before."""
+_FETCH_LAG_NS = 3 * HOUR_NS
+"""A recording fetches settlements about once an hour. A market that is further behind is missing."""
+
+
+def paid_until_ns(markets: Sequence[AssetMarket], at_ns: int) -> int:
+    """Return the last time up to another for which the settlements of all markets have been fetched."""
+    recent = Range(at_ns - _FETCH_LAG_NS, at_ns + 1)
+    covered = (RangeArray.of(one.series[FUNDING.name].covered) for one in markets if FUNDING.name in one.series)
+    return min((int(own.ends[-1]) - 1 for ranges in covered if (own := ranges.inside(recent))), default=at_ns)
 
 
 class Settlements:

@@ -15,6 +15,7 @@ from relay.model.kinds.storage import STORED_TIME
 from relay.tables.assets.frames import NAMES, listed_names, nullable, time_columns
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import Flags, Floats
+from relay.tables.assets.settlements import paid_until_ns
 from relay.tables.assets.units import IN_CURRENCY, SETTLED_VALUES
 from relay.tables.read.rows_before import Times
 
@@ -103,10 +104,14 @@ def funding_spread_rows(grid: AssetGrid) -> pa.Table:
 
 
 def funding_paid_rows(grid: AssetGrid) -> pa.Table:
-    """Return for each market with settlements the sum of the funding that was paid in the grid's steps."""
-    expected = grid.is_expected("funding_paid")[:, 1:]
+    """Return for each market with settlements the sum of the funding that was paid in the grid's steps.
+
+    The last steps are left out while their settlements are still to be fetched.
+    """
+    end = max(2, int(grid.times.searchsorted(paid_until_ns(grid.plan.markets, int(grid.times[-1])), "right")))
+    expected = grid.is_expected("funding_paid")[:, 1:end]
     rows = np.flatnonzero(expected.any(axis=1))
-    paid = grid.values["funding_paid"][rows, 1:]
+    paid = grid.values["funding_paid"][rows, 1:end]
     is_known = ~np.isnan(paid)
     partial = np.where(is_known.any(axis=1), paid.sum(axis=1, where=is_known), np.nan)
     return pa.table(
@@ -117,6 +122,7 @@ def funding_paid_rows(grid: AssetGrid) -> pa.Table:
             "partial_paid": nullable(partial),
             "steps": is_known.sum(axis=1),
             "missing_steps": (~is_known).sum(axis=1),
+            "until": pa.repeat(pa.scalar(int(grid.times[:end][-1]) // 1_000, STORED_TIME), len(rows)),
         }
     )
 

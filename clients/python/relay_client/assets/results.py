@@ -125,7 +125,8 @@ class AssetSamples(Tabular):
     def funding_paid(self) -> AssetSummary:
         """Return for each market with stored settlements the sum of its column ``funding_paid``.
 
-        ``paid`` is null if a step lacks that value, and ``partial_paid`` is the sum of the other steps.
+        ``paid`` is null if a step lacks that value, and ``partial_paid`` is the sum of the other steps. Both end at
+        ``until``, which is up to three hours before the last time while the newest settlements are still to be fetched.
         """
         from relay.tables.assets.totals import funding_paid_rows
 

@@ -140,6 +140,15 @@ def test_a_missing_settlement_leaves_the_sum_and_the_ranking_null(stored, client
     assert len(row["by_name"]) == 2
 
 
+def test_the_sum_ends_before_the_minutes_whose_settlements_are_still_to_be_fetched(stored, client):
+    stored.load_funding(perpetual("TAIL", "BYBIT"), steps(-60 * D, -59 * D, 8 * H), 0.0001)
+    [stored_until] = client.inventory(perpetual("TAIL", "BYBIT"))[0].covered
+    found = client.across("TAIL", start=T0 - 60 * D + M, end=stored_until.end_ns + H, unit="ns")
+    [row] = found.funding_paid().to_arrow().to_pylist()
+    assert (row["paid"], row["missing_steps"]) == (near(0.0003), 0)
+    assert stored_until.end_ns - M <= row["until"].timestamp() * S <= stored_until.end_ns
+
+
 def test_the_interval_of_a_complete_file_is_the_time_between_its_settlements(stored, client):
     for exchange, hours in (("GATE", 8), ("KUCOIN", 4)):
         stored.load_funding(perpetual("BARE", exchange), steps(0, 3 * D, hours * H), 0.0001, hours=None)
