@@ -157,7 +157,7 @@ def test_every_call_that_names_markets_is_tried():
 
 
 def test_every_command_that_names_markets_takes_several():
-    single = {"book", "symbols", "import", "up", "simulation", "keys add", "keys allow"}
+    single = {"book", "symbols", "import", "up", "simulation", "keys add", "keys allow", "data set-asset"}
     for name, parameters in commands():
         for one in parameters:
             if one.name in ("ticker", "tickers") and name not in single:
