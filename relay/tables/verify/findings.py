@@ -66,10 +66,13 @@ def short_minutes(candles: CheckResult, market: Agreement) -> list[Range]:
 
 
 def with_shift_margins(finding: Finding) -> Finding:
-    """Return the finding for a market whose lost trade may lie just outside the minute whose candle shows it."""
-    inner = (Range(one.start_ns + SHIFT_MAX_NS, one.end_ns - SHIFT_MAX_NS) for one in finding.agreeing)
+    """Return the finding for a market whose lost trade may lie just outside the minute whose candle shows it.
+
+    A minute can also agree because a shifted trade has the amount of a lost one, so its neighbors must agree too.
+    """
+    inner = (Range(one.start_ns + MINUTE_NS, one.end_ns - MINUTE_NS) for one in finding.agreeing)
     lost = union(Range(one.start_ns - SHIFT_MAX_NS, one.end_ns + SHIFT_MAX_NS) for one in finding.lost)
-    return finding._replace(agreeing=list(inner), lost=lost)
+    return finding._replace(agreeing=list(filter(None, inner)), lost=lost)
 
 
 def findings_of(days: Iterable[VerifiedDay]) -> Iterator[Finding]:

@@ -226,6 +226,19 @@ def test_a_shift_that_is_too_long_to_be_explained_shows_no_loss(bursts, seed):
     assert not daily_finding(compared(PLAIN, *shifted_market(seed, 9_000, bursts))).lost
 
 
+def test_a_minute_in_which_a_shifted_trade_makes_up_for_a_lost_one_is_not_checked():
+    fills, _ = shifted_market(1, 30, 8)
+    shifted = next(one for one in fills[600:] if one.time_ns % MINUTE > MINUTE - 30 * MS)
+    minute_ns = shifted.time_ns // MINUTE * MINUTE
+    trades = [one for one in fills if not minute_ns - MS * 30 <= one.time_ns < minute_ns + MINUTE]
+    trades = sorted([*trades, shifted, shifted._replace(time_ns=minute_ns + MS)], key=lambda one: one.time_ns)
+    lost = shifted._replace(time_ns=minute_ns + MINUTE // 2)
+    candles = candles_of(delayed(sorted([*trades, lost], key=lambda one: one.time_ns), 30 * MS))
+    result = compared(PLAIN, trades, candles)
+    assert minute_ns not in {one.time_ns for one in result.differences}
+    assert not intersect(Range(lost.time_ns, lost.time_ns + 1), daily_finding(result).agreeing)
+
+
 def test_a_shift_is_explained_although_the_candles_sum_binary_floats():
     fills, _ = shifted_market(1, 30, 8)
     candles = candles_of(delayed(fills, 30 * MS), has_noise=True)
