@@ -169,3 +169,23 @@ def test_the_summaries_of_deleted_markets_are_removed(folder):
             deleter.order(str(index), Deletion(ticker, "", 0, 0, T0 + 20 * D, 2**62))
     folder.summarize()
     assert folder.files() == []
+
+
+def test_a_pass_that_fails_is_a_warning_until_it_has_succeeded(tmp_path):
+    folder = Folder(tmp_path)
+    files = list((tmp_path / "warehouse").rglob("quotes/data/**/*.parquet"))
+    for file in files:
+        file.rename(file.with_suffix(".away"))
+
+    def warnings_at(now_ns):
+        upkeep.poll(now_ns, stopping=threading.Event())
+        while upkeep.is_busy:
+            upkeep.poll(now_ns, stopping=threading.Event())
+        return upkeep.warnings
+
+    with closing(AssetUpkeep(folder.job, Counters(), now_ns=T0 + 20 * D)) as upkeep:
+        assert any(text.startswith("long comparisons read all rows") for text in warnings_at(T0 + 21 * D))
+        for file in files:
+            file.with_suffix(".away").rename(file)
+        assert warnings_at(T0 + 21 * D + 2 * H) == []
+    assert folder.compare(HOURS) == 0
