@@ -24,7 +24,14 @@ from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, create_ra
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
 from spark_jobs.triggers.engine.reorder import EventReorderBuffer
 from spark_jobs.triggers.engine.silences import SilenceTimers
-from spark_jobs.triggers.engine.values import EventKind, MatcherOutput, MatcherRules, MatchItem, TickEvent
+from spark_jobs.triggers.engine.values import (
+    RESTART_AMOUNT,
+    EventKind,
+    MatcherOutput,
+    MatcherRules,
+    MatchItem,
+    TickEvent,
+)
 from spark_jobs.triggers.engine.windows import Lookback, TickWindow
 
 __all__ = ["TickEventSource", "TickState"]
@@ -204,6 +211,8 @@ class TickEventSource:
                 # Forget the previous value after a gap, because it is unknown which levels were crossed in between.
                 state.price = state.price_before = None
             state.last_number = tick.number
+        elif not self._is_trades and tick.amount == RESTART_AMOUNT:
+            state.price = state.price_before = None
         if state.price is None:
             state.price = price
         elif price != state.price:

@@ -11,6 +11,7 @@ from relay.model.periods import MILLISECOND_NS, SECOND_NS
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = [
+    "RESTART_AMOUNT",
     "BarEvent",
     "EndReason",
     "Event",
@@ -26,6 +27,10 @@ __all__ = [
     "TriggerMatch",
     "match_id",
 ]
+
+
+RESTART_AMOUNT = -1
+"""The amount of a series' value that is not compared with the one before, and so crosses no level."""
 
 
 class TickEvent(NamedTuple):

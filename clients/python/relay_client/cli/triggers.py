@@ -13,6 +13,7 @@ from relay.errors import PeerError
 from relay.model.times import format_ns
 from relay.patterns.text import pattern_text
 from relay.protocol.codes import ErrorCode
+from relay_client.assets.results import AssetWarning
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.triggers.alerts import WATCHED, NotifierWarning, alert_subject, crossing
 from relay_client.triggers.flows import Trigger
@@ -65,6 +66,7 @@ def add(markets: tuple[str, ...], timeout: int | None, *, as_json: bool, **optio
     is_one_shot = options.pop("one_shot")
     with open_client(**options) as client, warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", NotifierWarning)
+        warnings.simplefilter("always", AssetWarning)
         trigger = client.triggers.register(
             pattern, cooldown=cooldown, one_shot=is_one_shot, listen=False, notify=True, timeout=timeout
         )

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from relay.errors import PeerError, SettingsError
+from relay.model.exchanges import facts_of
 from relay.model.kinds.registry import DERIVATIVE
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
@@ -23,7 +24,15 @@ if TYPE_CHECKING:
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
-__all__ = ["NO_NOTIFIER", "WATCHED", "NotifierWarning", "alert_subject", "crossing", "with_asset_markets"]
+__all__ = [
+    "NO_NOTIFIER",
+    "WATCHED",
+    "NotifierWarning",
+    "alert_subject",
+    "crossing",
+    "unstated_intervals",
+    "with_asset_markets",
+]
 
 WATCHED = ("price", *SERIES_NAMES)
 """What an alert can watch."""
@@ -78,6 +87,19 @@ def with_asset_markets(
             series.ticker = first
             series.other_tickers.extend(others)
     return replace(pattern, steps=tuple(step.SerializeToString(deterministic=True) for step in steps))
+
+
+def unstated_intervals(pattern: trigger_pb2.Pattern) -> str:
+    """Return a warning if a funding spread has markets whose rates cannot be converted yet; else an empty text."""
+    spreads = [one for one in _series_conditions(pattern.steps) if one.series == FUNDING_SPREAD]
+    tickers = {ticker for one in spreads for ticker in (one.ticker, *one.other_tickers)}
+    unstated = sorted(ticker for ticker in tickers if not facts_of(ticker).states_funding_interval)
+    if not unstated:
+        return ""
+    return (
+        f"the spread leaves out {', '.join(unstated)} until the next settlement, "
+        "because the exchange does not state the interval of its funding"
+    )
 
 
 def _is_asset(name: str) -> bool:

@@ -22,6 +22,7 @@ from relay.patterns.series import unsupported_series_reason
 from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import TriggerTopic, is_uuid_text, split_feed
 from relay.protocol.v1 import trigger_pb2
+from relay_client.assets.results import AssetWarning
 from relay_client.common.acting import ACTING_MARK
 from relay_client.common.arguments import flag, items, seconds, text, whole
 from relay_client.common.caller_warnings import warn_caller
@@ -34,7 +35,7 @@ from relay_client.engine.control.answers import error_for
 from relay_client.engine.feeds.trigger_feed import TriggerGroup
 from relay_client.market_flows import check_tickers
 from relay_client.pattern_builder import Duration, PatternBuilder, milliseconds
-from relay_client.triggers.alerts import NO_NOTIFIER, NotifierWarning, with_asset_markets
+from relay_client.triggers.alerts import NO_NOTIFIER, NotifierWarning, unstated_intervals, with_asset_markets
 
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
@@ -244,6 +245,8 @@ def register(
         raise next(iter(unknown.values()))
     if request.notify_user and (yield from context.probe(timeout_s=_remaining_s(deadline_s))).lacks_notifier:
         warn_caller(NO_NOTIFIER, NotifierWarning)
+    if unstated := unstated_intervals(request.pattern):
+        warn_caller(unstated, AssetWarning)
     before = context.trigger_streams.get(trigger.trigger_id)
     stream = TriggerStream(context, [trigger.trigger_id]) if listen and before is None else None
     try:

@@ -10,7 +10,7 @@ from relay.errors import PeerError
 from relay.manager.triggers.engine import TriggerRegistry, TriggerRules
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client import NotifierWarning, n_of, when
+from relay_client import AssetWarning, NotifierWarning, n_of, when
 from tests.integration.relay_client.test_commands import relay
 from tests.integration.relay_client.test_triggers import Desk
 from tests.support.client_world import ready_world
@@ -32,7 +32,7 @@ def world(tmp_path_factory):
         stored.store(*(tickers(ticker, times, price) for ticker, price in prices.items()))
         stored.note_recordings(*((ticker, "derivative", start_ns, True) for ticker in prices))
         desk = Desk(running)
-        desk.book = TriggerRegistry(TriggerRules(), exchanges={"BINANCE", "BYBIT"})
+        desk.book = TriggerRegistry(TriggerRules(), exchanges={"BINANCE", "BYBIT", "BITGET"})
         running.manager.symbols = lambda query: request_pb2.SymbolReply(
             status=request_pb2.SymbolReply.OK, markets=[market_pb2.Market(market_id=query.ticker)]
         )
@@ -60,6 +60,13 @@ def test_notify_warns_if_the_platform_runs_no_notifier(client):
     with pytest.warns(NotifierWarning, match="RELAY_UP_NOTIFY_URLS") as caught:
         trigger = client.triggers.register(when(MARKETS[0]).basis_bps.crosses("20"), notify=True, listen=False)
     assert (trigger.notify_user, caught[0].filename) == ("local", __file__)
+
+
+def test_a_market_that_is_left_out_until_it_settles_is_named(world, client):
+    with pytest.warns(AssetWarning, match=f"leaves out {NAMESAKE} until the next settlement"):
+        client.triggers.register(when(MARKETS[0]).funding_spread(NAMESAKE).crosses("0.0005"), listen=False)
+    done = relay(world, "triggers", "add", MARKETS[0], NAMESAKE, "--on", "funding_spread", "--above", "0.1")
+    assert "until the next settlement" in done.stderr
 
 
 def test_the_command_adds_an_alert_that_notifies(world):

@@ -117,6 +117,38 @@ def test_without_one_market_the_others_can_show_a_rise_but_no_fall(world):
     assert (world.seconds(), world.values(), world.seconds(IDS[1])) == ([10], ["0.0006"], [20])
 
 
+def keep_rates(world, start, end, **rates):
+    """Repeat the rates of A and B each minute, because an older one is missing."""
+    for second in range(start, end, 60):
+        world.state(A, second, rates["a"]).state(B, second, rates["b"])
+    return world.reach(end, A, B)
+
+
+def test_a_delisted_market_neither_fires_an_alert_nor_silences_or_delays_it(world):
+    world.define(THREE.crosses_above("0.0005")).define(THREE.crosses_below("0.0002"), IDS[1]).turn()
+    world.state(A, 1, "0").state(B, 1, "0").state(C, 1, "0").state(C, 3, "0.001").reach(5, A, B, C)
+    keep_rates(world, 10, 1_000, a="0", b="0").start()
+    assert (world.seconds(), world.seconds(IDS[1])) == ([3], [])
+    world.state(B, 1_001, "0.0006").state(B, 1_003, "0").reach(1_005, A, B)
+    assert (world.seconds(), world.seconds(IDS[1])) == ([3, 1_001], [1_003])
+    world.state(C, 1_006, "0.002").turn().reach(1_020, A, B).reach(1_010, C)
+    assert world.seconds() == [3, 1_001, 1_006]
+
+
+def test_a_fall_of_the_other_markets_fires_once_the_missing_one_is_left_out(world):
+    world.define(THREE.crosses_below("0.0002")).turn()
+    world.state(A, 1, "0").state(B, 1, "0.001").state(C, 1, "0").reach(5, A, B, C)
+    assert keep_rates(world, 10, 900, a="0", b="0").seconds() == []
+    assert keep_rates(world, 901, 1_000, a="0", b="0").seconds() == [907]
+
+
+def test_an_outage_of_all_markets_leaves_none_out(world):
+    world.define(THREE.crosses_above("0.0005")).turn()
+    world.state(A, 1, "0").state(B, 1, "0").state(C, 1, "0").state(C, 3, "0.001").reach(5, A, B, C)
+    world.state(A, 5_000, "0", after_gap=True).state(B, 5_000, "0", after_gap=True).reach(5_100, A, B)
+    assert world.state(C, 5_101, "0.001", after_gap=True).reach(5_105, A, B, C).seconds() == [3]
+
+
 def test_feeds_that_start_one_after_another_cross_nothing(world):
     world.define(THREE.crosses_above("0.0005")).turn()
     world.state(A, 1, "0").state(B, 2, "0").state(C, 9, "0.001").state(C, 20, "0").state(C, 25, "0.001")

@@ -16,7 +16,14 @@ from relay.protocol.v1.trigger_pb2 import Pattern, ThresholdCondition
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_ticker
 from relay_client.common.flow import run_async
-from relay_client.triggers.alerts import NO_NOTIFIER, WATCHED, alert_subject, crossing, with_asset_markets
+from relay_client.triggers.alerts import (
+    NO_NOTIFIER,
+    WATCHED,
+    alert_subject,
+    crossing,
+    unstated_intervals,
+    with_asset_markets,
+)
 from relay_client.triggers.flows import Trigger
 from relay_client.web.encoding import plain
 from relay_client.web.event_text import EventText, event_text
@@ -94,7 +101,8 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
                 pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False, notify=True
             )
         recent.follow(trigger)
-        return AlertSummary(**dict(_summary(trigger)), warning=NO_NOTIFIER if relay.lacks_notifier else "")
+        warnings = NO_NOTIFIER if relay.lacks_notifier else "", unstated_intervals(pattern)
+        return AlertSummary(**dict(_summary(trigger)), warning="; ".join(filter(None, warnings)))
 
     @router.delete("/triggers/{trigger_id}", status_code=204)
     async def cancel_trigger(trigger_id: UUID) -> None:
