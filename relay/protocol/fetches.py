@@ -24,7 +24,7 @@ class FetchPriority(IntEnum):
     UPDATE = 4
     """A few pages that nobody waits for, such as a recording's bars or funding."""
     BACKFILL = 5
-    """A recording's past trades or books."""
+    """A recording's past trades, books or open interest."""
     CHECK = 6
     """The candles that recorded trades are compared with. They get only spare slots and requests."""
 

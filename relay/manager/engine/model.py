@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from relay.model.kinds.registry import BOOK, KINDS, TICK
-from relay.model.periods import HOUR_NS, SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, HOUR_SECONDS, SECOND_NS
 from relay.model.ranges import Range
 from relay.protocol.fetches import FetchPriority
 from relay.protocol.topics import feed_name
@@ -27,6 +27,7 @@ __all__ = [
     "StoredState",
     "StoredTrigger",
     "TriggerState",
+    "has_many_samples",
 ]
 
 
@@ -202,6 +203,7 @@ class Job:
         # Any range of a book needs a whole day's file.
         is_long = self.data_kind == BOOK.name or (is_dense and self.fetch.end_ns - self.fetch.start_ns > HOUR_NS)
         if self.is_refetch:
+            is_long = is_long or has_many_samples(self.data_kind, self.fetch)
             return FetchPriority.BACKFILL if is_long else FetchPriority.UPDATE
         rows = min(self.bars, self.limit or self.bars)
         return FetchPriority.LONG_REQUEST if is_long or rows > _SHORT_ROWS_MAX else FetchPriority.REQUEST
@@ -324,3 +326,12 @@ class StoredTrigger:
     registered_ns: int
     state: TriggerState = TriggerState.ACTIVE
     ended_ns: int = 0
+
+
+def has_many_samples(kind: str, span: Range) -> bool:
+    """Return whether a range is over a day of a kind that is fetched by the minute, or every few minutes.
+
+    A recording fetches those after its funding and bars, which need far fewer requests and are wanted first.
+    """
+    is_sampled = kind in KINDS and bool(KINDS[kind].no_feed) and KINDS[kind].row_seconds < HOUR_SECONDS
+    return is_sampled and span.end_ns - span.start_ns > DAY_NS

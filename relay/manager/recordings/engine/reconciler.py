@@ -12,7 +12,7 @@ from relay.access.owners import user_id
 from relay.access.table import Caller
 from relay.manager.engine.commands import Command
 from relay.manager.engine.evidence import JobEvidence
-from relay.manager.engine.model import Job, JobKind, JobState
+from relay.manager.engine.model import Job, JobKind, JobState, has_many_samples
 from relay.manager.engine.quotas import Quotas
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.refetch import may_replace_bars
@@ -46,6 +46,8 @@ FeedVersions = Mapping[str, Mapping[str, FeedVersion]]
 _JOBS_MAX = 8
 """The most jobs that run at once for each exchange and priority, unless they are short."""
 _SHORT_JOB_NS = HOUR_NS
+_SHORT_JOB_ROWS = 1_000
+"""About one page of bars or funding."""
 _SHORT_JOBS_MAX = 512
 _STEPS_MAX = 500
 """The most series that are updated in one iteration of the manager's loop."""
@@ -464,7 +466,9 @@ class Reconciler:
 
 
 def _is_short(job: Job) -> bool:
-    return job.fetch.end_ns - job.fetch.start_ns <= _SHORT_JOB_NS
+    if series_of_job(job).is_live:
+        return job.fetch.end_ns - job.fetch.start_ns <= _SHORT_JOB_NS
+    return job.bars <= _SHORT_JOB_ROWS
 
 
 def _priority_of(holes: SeriesHoles, due: RangeArray) -> FetchPriority:
@@ -472,7 +476,7 @@ def _priority_of(holes: SeriesHoles, due: RangeArray) -> FetchPriority:
     if holes.required.is_only_check:
         return FetchPriority.CHECK
     if not holes.series.is_live:
-        return FetchPriority.UPDATE
+        return FetchPriority.BACKFILL if has_many_samples(holes.series.kind, due[-1]) else FetchPriority.UPDATE
     return FetchPriority.REPAIR if holes.is_missed(due[-1]) else FetchPriority.BACKFILL
 
 

@@ -256,6 +256,17 @@ def test_a_kind_without_a_feed_is_kept_fetched(kind, requests):
     assert (desk.list.feeds, desk.holes(), desk.fetch_problems()) == (set(), [], [])
 
 
+def test_a_month_of_funding_and_bars_does_not_wait_for_one_of_open_interest():
+    desk = Recording(PERPETUAL, kinds=["funding", "openinterest"], since=NOW - 30 * DAY)
+    for kind in ("funding", "openinterest"):
+        desk.tables.holes[PERPETUAL, kind] = [ALL_TIME]
+    desk.run_for(MINUTE)
+    assert [(job.data_kind, job.priority.name) for job in desk.asked[:2]] == [
+        ("funding", "UPDATE"),
+        ("openinterest", "BACKFILL"),
+    ]
+
+
 def test_such_a_kind_without_a_source_is_a_problem():
     desk = Recording(PERPETUAL, kinds=["mark"])
     desk.tables.holes[PERPETUAL, "mark"] = [ALL_TIME]
