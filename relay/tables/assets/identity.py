@@ -29,6 +29,7 @@ FUTURE_TOLERANCE = 0.25
 """How far the price of a dated future may be from the others."""
 _TOLERANCE = 0.05
 _SAMPLES = 32
+_FIRST_SAMPLES = 3
 _LASTING_SAMPLES = 3
 _LASTING_SHARE = 1 / 3
 """Markets that have differed are one coin if they agree at consecutive times, and at this share of all."""
@@ -187,9 +188,10 @@ def _common_times(one: AssetMarket, other: AssetMarket) -> list[_CommonTime]:
 def _compare(
     one: AssetMarket, other: AssetMarket, commons: Sequence[_CommonTime], ratios: PriceRatios, tolerance: float
 ) -> _Difference | bool:
-    """Return how two markets differ; else whether they agree. One agreement in the middle of their time suffices."""
+    """Return how two markets differ; else whether they agree. If they do at a few times, no more are read."""
     for common in commons:
-        if (np.abs(ratios(one, other, common.times(1)) - 1) <= tolerance).any():
+        first = ratios(one, other, common.times(_FIRST_SAMPLES))
+        if len(first) and (np.abs(first - 1) <= tolerance).all():
             return True
         times = common.times(_SAMPLES)
         found = ratios(one, other, times)

@@ -23,7 +23,7 @@ def map_listings(
     """Return the listings of the markets that have an asset's name.
 
     Args:
-        is_rechecked: compare those again that are stored as another coin.
+        is_rechecked: compare the stored listings again, since they may have more prices now.
     """
     stated = [one for ticker in tickers for one in stored.listings[ticker] if one.evidence is Evidence.USER]
     unstated = (stored.markets[ticker] for ticker in tickers if stored.markets[ticker].evidence is not Evidence.USER)
@@ -31,6 +31,8 @@ def map_listings(
     known = {index: one for index, life in enumerate(lives) if (one := _stored_listing(stored, asset, life))}
     agreed = {index for index, one in known.items() if one.evidence is Evidence.PRICES}
     differed = {index: one.note for index, one in known.items() if one.evidence is Evidence.OTHER_COIN}
+    if is_rechecked:
+        agreed = _still_agreed(lives, agreed, ratios)
     found = match_markets(lives, ratios, agreed=agreed, differed={} if is_rechecked else differed)
     listings = []
     for index, (market, (evidence, note)) in enumerate(zip(lives, found, strict=True)):
@@ -60,6 +62,14 @@ def similar_listings(
                 f"`relay data set-asset {market.ticker} {asset} --multiplier {multiplier:.10g}`"
             )
             yield Listing(market.ticker, asset, multiplier, Evidence.SIMILAR_NAME, note)
+
+
+def _still_agreed(lives: Sequence[AssetMarket], agreed: set[int], ratios: PriceRatios) -> set[int]:
+    """Return the markets whose agreement the stored prices do not refute. Deleted prices refute nothing."""
+    indices = sorted(agreed)
+    found = match_markets([lives[index] for index in indices], ratios)
+    kept = {index for index, (evidence, _) in zip(indices, found, strict=True) if evidence is not Evidence.OTHER_COIN}
+    return kept if kept == agreed or len(kept) > 1 else set()
 
 
 def _lives(market: AssetMarket) -> list[AssetMarket]:

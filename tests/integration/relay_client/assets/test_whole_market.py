@@ -283,6 +283,19 @@ def test_the_limit_on_rows_follows_the_free_memory(stored, client, monkeypatch):
         client.across("LIMIT", **span(0, 17 * D), every="1s")
 
 
+def test_a_namesake_that_was_near_the_price_at_first_is_left_out_later(world, stored, client):
+    namesake = perpetual("NEAR", "BITGET")
+    early, late = steps(0, H), steps(H, 9 * H)
+    markets = [*(perpetual("NEAR", one) for one in TWO), namesake]
+    stored.store(*(tickers(one, early, 2.0, numbers=early // (30 * S)) for one in markets))
+    run_upkeep(world)
+    assert last_total(client.across("NEAR", **span(M, H))) == 3_000
+    stored.store(*(tickers(one, late, 2.5 if one == namesake else 2.0, numbers=late // (30 * S)) for one in markets))
+    run_upkeep(world)
+    found = client.across("NEAR", **span(M, H))
+    assert (last_total(found), list(found.left_out)) == (2_000, [namesake])
+
+
 def test_the_mapping_is_stored_listed_corrected_and_then_needs_no_prices(world, stored, client, tmp_path, monkeypatch):
     wrong = perpetual("MAP", "BITGET")
     stored.store(*(tickers(perpetual("MAP", one), steps(0, H), 2.0) for one in TWO), tickers(wrong, steps(0, H), 2e3))
