@@ -24,29 +24,26 @@ from rich.text import Text
 
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
-from relay.model.assets import is_asset_name
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.model.research_arguments import checked_markouts, checked_size
-from relay.model.tickers import parse_ticker, upper_case
+from relay.model.tickers import parse_ticker
 from relay.model.time_arguments import is_span, parse_interval_ns, parse_span_ns, parse_time_ns
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.observability.console import table_console
-from relay.tables.assets.names import stored_tickers
 from relay.tables.assets.query import AssetQuery, parse_included
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.filters import stored_time
 from relay.tables.pinned import open_pinned, pin_tables
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.quote_joins import QuoteJoin
-from relay.tables.reader import open_tables
 from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.verify.headlines import format_verdict_summary
 from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.assets.summaries import summarize_at_once
-from spark_jobs.batch.arguments import bar_range, ticker_pattern
+from spark_jobs.batch.arguments import bar_range, expand_tickers, ticker_pattern
 from spark_jobs.batch.audit import audit
 from spark_jobs.batch.plans import (
     PARTITIONS_MAX,
@@ -116,7 +113,7 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         RetryableError: the history job does not store the bars.
     """
     options = replace(
-        options, tickers=_expand_tickers(settings, options.tickers, keeps_patterns=name in _TAKE_PATTERNS)
+        options, tickers=expand_tickers(settings.tables(), options.tickers, keeps_patterns=name in _TAKE_PATTERNS)
     )
     if name == "verify":
         return _run_verify_job(settings, options)
@@ -129,24 +126,6 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     if name in ("join-quotes", "trade-bars"):
         return _run_trade_job(name, settings, options)
     return _run_bar_job(name, settings, options)
-
-
-def _expand_tickers(settings: JobSettings, names: Sequence[str], *, keeps_patterns: bool) -> tuple[str, ...]:
-    """Replace assets, and the patterns that a job cannot match by itself, with their stored markets."""
-    found = []
-    for name in map(upper_case, names):
-        if not is_asset_name(name) and ("*" not in name or keeps_patterns):
-            found.append(name)
-            continue
-        with closing(open_tables(settings.tables())) as tables:
-            matches = stored_tickers(tables, ticker_pattern(name) if "*" in name else name)
-        if not matches:
-            raise SettingsError(
-                f"expected a ticker such as BTC/USDT.BINANCE, or a pattern or an asset with stored markets, "
-                f"got {name!r}; `relay data list` shows what is stored"
-            )
-        found += matches
-    return tuple(dict.fromkeys(found))
 
 
 def _run_bar_job(name: str, settings: JobSettings, options: BatchOptions) -> int:

@@ -31,7 +31,7 @@ from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.schema import TICKS_TABLE
 from spark_jobs.batch import plans
-from spark_jobs.batch.arguments import bar_range
+from spark_jobs.batch.arguments import bar_range, expand_tickers
 from spark_jobs.batch.audit import compare_bars
 from spark_jobs.batch.research import traded_times
 from spark_jobs.batch.selection import BarSelection, check_selected_files_intact
@@ -85,9 +85,9 @@ def open_lake(
 class Lake:
     """A platform's tables and log in one Spark session. Get it from :func:`open_lake`.
 
-    ``tickers`` is a ticker, a pattern with ``*``, or several. ``start`` and ``end`` are times as the SDK takes them,
-    and without them a call covers all that is stored. A call that reads the tables returns the rows that are stored
-    when it is made. It raises ``SettingsError`` for a wrong argument, and for a ticker that the tables do not know.
+    ``tickers`` is a ticker, a pattern with ``*`` or an asset, or several. ``start``, ``end`` and ``last`` are as in the
+    SDK, and without them a call covers all that is stored. A call that reads the tables returns the rows that are
+    stored when it is made. It raises ``SettingsError`` for a wrong argument, and for a ticker that the tables lack.
 
     Attributes:
         spark: the session.
@@ -105,6 +105,7 @@ class Lake:
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         markouts: _Markouts = (),
     ) -> None:
         """Replace the temporary views by those of some tickers and a time range, as the options of ``relay sql`` do.
@@ -112,7 +113,9 @@ class Lake:
         Args:
             markouts: the horizons for which ``quoted_ticks`` has a mid price, such as ``1s`` for ``mid_1s``.
         """
-        views = Views(self.spark, self._tables, self._stored_scope(tickers, start, end), _quote_join(markouts, None))
+        views = Views(
+            self.spark, self._tables, self._stored_scope(tickers, start, end, last), _quote_join(markouts, None)
+        )
         for name, rows in views.by_name().items():
             self._with_numbers(rows).createOrReplaceTempView(name)
 
@@ -122,6 +125,7 @@ class Lake:
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         markouts: _Markouts = (),
         mid_of: str | None = None,
     ) -> DataFrame:
@@ -132,21 +136,33 @@ class Lake:
             mid_of: takes the markouts from this market.
         """
         join = _quote_join(markouts, mid_of)
-        scope = self._stored_scope(tickers, start, end, also=join.mid_of)
+        scope = self._stored_scope(tickers, start, end, last, also=join.mid_of)
         return self._frame(plans.plan_quoted_trades(self._tables, scope.patterns, scope.within, join))
 
     def bars(
-        self, tickers: Tickers, *, period: str | int = "1m", start: TimeLike | None = None, end: TimeLike | None = None
+        self,
+        tickers: Tickers,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
     ) -> DataFrame:
         """Return bars of any period from the stored trades, except those that are unfinished or touch an open gap."""
-        buckets = bars_from_ticks(self._bar_selection(tickers, period, start, end)).buckets
+        buckets = bars_from_ticks(self._bar_selection(tickers, period, start, end, last)).buckets
         return self._with_numbers(buckets.where("skipped IS NULL").select(*BAR_COLUMNS))
 
     def audit(
-        self, tickers: Tickers, *, period: str | int = "1m", start: TimeLike | None = None, end: TimeLike | None = None
+        self,
+        tickers: Tickers,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
     ) -> DataFrame:
         """Return each bar from the stored trades beside the exchange's stored candle, with the audit's verdict."""
-        selection = self._bar_selection(tickers, period, start, end)
+        selection = self._bar_selection(tickers, period, start, end, last)
         compared = compare_bars(selection, bars_from_ticks(selection), pin_tables(self._tables))
         return self._with_numbers(compared.verdicts)
 
@@ -158,12 +174,13 @@ class Lake:
         size: float | str | Decimal,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
     ) -> DataFrame:
         """Return bars that close at a count, an amount or a value of trades, or at missing time."""
         if by not in get_args(_Measure):
             raise SettingsError(f"by: expected 'count', 'amount' or 'value', got {by!a:.80}")
         checked = checked_size("size", size, is_whole=by == "count")
-        scope = self._stored_scope(tickers, start, end)
+        scope = self._stored_scope(tickers, start, end, last)
         return self._frame(plans.plan_trade_bars(self._tables, scope.patterns, scope.within, by, checked))
 
     def book_samples(
@@ -174,20 +191,27 @@ class Lake:
         depth: int = 10,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
     ) -> DataFrame:
         """Return the best levels at regular times, from a book's first row to its last, in the hours that have rows."""
         if type(depth) is not int or not 1 <= depth <= _DEPTH_MAX:
             raise SettingsError(f"depth: expected a whole number from 1 to {_DEPTH_MAX:,}, got {depth!a:.80}")
         every_ns = parse_interval_ns(every)
-        scope = self._stored_scope(tickers, start, end)
+        scope = self._stored_scope(tickers, start, end, last)
         named = [] if scope.has_patterns else scope.named
         return self._book_frame(plans.plan_book_samples(self._tables, named, scope.within, every_ns, depth), scope)
 
     def book_bars(
-        self, tickers: Tickers, *, period: str | int = "1m", start: TimeLike | None = None, end: TimeLike | None = None
+        self,
+        tickers: Tickers,
+        *,
+        period: str | int = "1m",
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
     ) -> DataFrame:
         """Return bars of the mid price, with the spread and the amounts near it."""
-        scope = self._stored_scope(tickers, start, end)
+        scope = self._stored_scope(tickers, start, end, last)
         seconds, within = bar_range(period, scope.within)
         named = [] if scope.has_patterns else scope.named
         return self._book_frame(plans.plan_book_bars(self._tables, named, within, seconds), scope)
@@ -198,6 +222,7 @@ class Lake:
         *,
         start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         every: SpanLike = "1m",
         totals: bool = False,
         quote: str | None = None,
@@ -221,7 +246,7 @@ class Lake:
             include=include,
             exclude=exclude,
         )
-        within = Scope.of("*", start, end).within
+        within = Scope.of("*", start, end, last).within
         every_ns = parse_interval_ns(every)
         job = plans.plan_across(self._tables, [query], within)
         for notice in plan_notices(job.plans[0]):
@@ -250,7 +275,7 @@ class Lake:
         return self._stream(QUOTE, tickers, start, options)
 
     def _stream(self, kind: Kind, tickers: Tickers, start: StreamStart, options: Mapping[str, str] | None) -> DataFrame:
-        scope = Scope.of(tickers)
+        scope = Scope.of(self._expanded(tickers))
         rows = log_stream(self.spark, self._settings, kind, scope, start=start, options=options or {})
         # This is no error, because a stream may start before its market is listed or recorded.
         if unknown := self._unknown(scope.named):
@@ -259,6 +284,10 @@ class Lake:
             )
             warnings.warn(text, stacklevel=3)
         return self._with_numbers(rows)
+
+    def _expanded(self, tickers: Tickers) -> tuple[str, ...]:
+        names = [tickers] if isinstance(tickers, str) else list(tickers)
+        return expand_tickers(self._tables, names, keeps_patterns=True)
 
     def _unknown(self, tickers: Iterable[str | None]) -> list[str]:
         with closing(open_tables(self._tables)) as tables:
@@ -274,9 +303,15 @@ class Lake:
         return self._frame(plan._replace(shards=[one for one in plan.shards if scope.allows(one.ticker)]))
 
     def _stored_scope(
-        self, tickers: Tickers, start: TimeLike | None, end: TimeLike | None, *, also: str | None = None
+        self,
+        tickers: Tickers,
+        start: TimeLike | None,
+        end: TimeLike | None,
+        last: SpanLike | None,
+        *,
+        also: str | None = None,
     ) -> Scope:
-        scope = Scope.of(tickers, start, end)
+        scope = Scope.of(self._expanded(tickers), start, end, last)
         if unknown := self._unknown((*scope.named, also)):
             raise SettingsError(
                 f"expected tickers that are stored or listed, got {', '.join(unknown)}; see `relay data list`",
@@ -285,9 +320,9 @@ class Lake:
         return scope
 
     def _bar_selection(
-        self, tickers: Tickers, period: str | int, start: TimeLike | None, end: TimeLike | None
+        self, tickers: Tickers, period: str | int, start: TimeLike | None, end: TimeLike | None, last: SpanLike | None
     ) -> BarSelection:
-        scope = self._stored_scope(tickers, start, end)
+        scope = self._stored_scope(tickers, start, end, last)
         seconds, within = bar_range(period, scope.within)
         names = scope.patterns
         if scope.has_patterns:

@@ -15,14 +15,14 @@ from pyspark.sql import functions as f
 from relay.errors import SettingsError
 from relay.model.ranges import Range
 from relay.model.tickers import upper_case
-from relay.model.time_arguments import TimeLike, parse_time_ns
+from relay.model.time_arguments import SpanLike, TimeLike, parse_bounds_ns
 from relay.model.times import TIME_NS_MAX, format_ns
 from spark_jobs.batch.arguments import ticker_pattern
 
 __all__ = ["Scope", "Tickers"]
 
 Tickers = str | Iterable[str]
-"""A ticker or a pattern with ``*``, or several."""
+"""A ticker, a pattern with ``*`` or an asset, or several."""
 _ALL_TIME = Range(0, TIME_NS_MAX)
 
 
@@ -34,14 +34,16 @@ class Scope:
     within: Range
 
     @classmethod
-    def of(cls, tickers: Tickers, start: TimeLike | None = None, end: TimeLike | None = None) -> Scope:
+    def of(
+        cls, tickers: Tickers, start: TimeLike | None = None, end: TimeLike | None = None, last: SpanLike | None = None
+    ) -> Scope:
         """Check a call's arguments, or raise ``SettingsError``."""
         texts = [tickers] if isinstance(tickers, str) else list(tickers)
         if not texts:
             raise SettingsError("expected a ticker or a pattern, got none; '*' selects all")
-        now_ns = time.time_ns()
-        start_ns = _ALL_TIME.start_ns if start is None else parse_time_ns(start, what="start", now_ns=now_ns)
-        end_ns = _ALL_TIME.end_ns if end is None else parse_time_ns(end, what="end", now_ns=now_ns)
+        given_start_ns, given_end_ns = parse_bounds_ns(start, end, last, now_ns=time.time_ns())
+        start_ns = given_start_ns or _ALL_TIME.start_ns
+        end_ns = given_end_ns or _ALL_TIME.end_ns
         if start_ns >= end_ns:
             raise SettingsError(f"expected start before end, got {format_ns(start_ns)} and {format_ns(end_ns)}")
         return cls(tuple(dict.fromkeys(ticker_pattern(upper_case(text)) for text in texts)), Range(start_ns, end_ns))

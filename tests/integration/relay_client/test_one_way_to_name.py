@@ -35,7 +35,8 @@ from relay_client.sql.result import SqlResult
 from relay_client.web.app import create_app
 from relay_client.web.settings import WebSettings
 from spark_jobs.batch import command as batch
-from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.batch.arguments import expand_tickers
+from spark_jobs.lake import Lake
 from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
 from tests.support.stored.asset_rows import T0, AssetTables, perpetual, quotes, span, steps, tickers, trades
@@ -174,6 +175,8 @@ def test_every_route_that_names_markets_is_tried():
 def test_every_range_takes_last():
     ranges = [*calls(), *((path, names) for _, path, names in routes())]
     ranges += [(name, {one.name for one in parameters}) for name, parameters in commands()]
+    methods = inspect.getmembers(Lake, inspect.isfunction)
+    ranges += [(name, set(inspect.signature(method).parameters)) for name, method in methods]
     assert [name for name, names in ranges if {"start", "end"} <= names and "last" not in names] == []
 
 
@@ -244,8 +247,7 @@ def test_an_export_takes_an_asset(world, tmp_path):
 
 @pytest.mark.parametrize("form", FORMS)
 def test_a_batch_job_takes_every_form(world, form):
-    settings = JobSettings(catalog_uri=world.tables.catalog_uri, warehouse=world.tables.warehouse)
-    assert list(batch._expand_tickers(settings, FORMS[form], keeps_patterns=False)) == ADA
+    assert list(expand_tickers(world.tables, FORMS[form], keeps_patterns=False)) == ADA
 
 
 @pytest.mark.parametrize("form", ["asset", "mixed"])

@@ -133,6 +133,13 @@ def test_the_comparison_of_an_asset_is_that_of_the_sdk(spark, tmp_path):
         assert_same_rows(lake.spark.table("asset_totals"), totals, "time_ns", "value", "unit")
 
 
+def test_an_asset_and_a_span_select_the_same_rows_as_tickers_and_times(lake):
+    whole = lake.trade_bars(DATED, by="count", size=10).count()
+    of_asset = lake.trade_bars(DATED.partition("/")[0].lower(), by="count", size=10, last="9999d")
+    assert of_asset.where(of_asset.ticker == DATED).count() == whole > 0
+    assert lake.trade_bars(DATED, by="count", size=10, last="1h").count() == 0
+
+
 @pytest.mark.parametrize(
     ("call", "reason"),
     [
