@@ -16,7 +16,9 @@ from relay.tables.verify.lost_quotes import LostQuoteFinder
 from spark_jobs.imports.job import ImportRequest, import_files
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.sink.job import SINKS
+from spark_jobs.verify import recent_quotes
 from spark_jobs.verify.recent import RecentChecks
+from spark_jobs.verify.recent_quotes import comparison_step_ns
 from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
 
@@ -158,3 +160,19 @@ def test_real_quotes_agree_with_their_books_and_a_planted_loss_does_not(recorded
         updates = books.filter(abs(books["time_ns"].to_numpy() - start_ns) < 5 * S)
         found += any(one.lost for one in LostQuoteFinder().add(kept, updates).values())
     assert found >= 0.99 * planted
+
+
+@pytest.mark.parametrize(
+    ("markets", "rows_a_minute", "seconds"),
+    [(1, 0, 20), (2_000, 60_000, 200), (2_000, 400_000, 60), (2_000, 10**7, 20), (10_000, 0, 240)],
+)
+def test_many_markets_are_compared_in_longer_steps_as_far_as_their_rows_fit(markets, rows_a_minute, seconds):
+    assert comparison_step_ns(markets, rows_a_minute, 60 * S) == seconds * S
+
+
+@pytest.mark.parametrize(("step_s", "is_found"), [(60, True), (120, False)])
+def test_a_loss_is_found_once_a_long_step_is_stored(tmp_path, monkeypatch, step_s, is_found):
+    monkeypatch.setattr(recent_quotes, "comparison_step_ns", lambda *_: step_s * S + 15 * 60 * S)
+    ticker = "BTC/USDT.BINANCE"
+    lake = recorded(tmp_path, {ticker: lambda step: not 300 <= step < 305})
+    assert bool(lake.missing(ticker, "quote", RECORDED)) == is_found
