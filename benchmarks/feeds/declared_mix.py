@@ -39,6 +39,11 @@ class DeclaredMix:
         feeds = {feed.kind: feed for feed in reversed(self.segment.feeds) if feed.kind in STREAMS}
         self.frames = {kind: DeclaredFrames(forms_of(feed, self.segment)) for kind, feed in feeds.items()}
 
+    @property
+    def has_streamed_snapshots(self) -> bool:
+        """Whether a book's channel begins with the whole book."""
+        return getattr(self.frames["book"].forms.feed, "snapshot", None) is None
+
     def symbol(self, market: int) -> str:
         """Return a market's name in the messages."""
         return f"C{market:04}{'_' if self.exchange == 'GATE' else ''}USDT"

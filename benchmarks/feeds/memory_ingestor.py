@@ -1,4 +1,4 @@
-"""An ingestor's live service for one declared exchange, without sockets or a log, on a clock that its caller moves."""
+"""An ingestor's live service for one exchange, without sockets or a log, on a clock that its caller moves."""
 
 from __future__ import annotations
 
@@ -224,7 +224,7 @@ class MemoryIngestor:
         texts, kind, markets = self._mix.reply(request, now_ns)
         for market in markets:
             self.sockets[kind, market].append(socket)
-        if kind == "book" and getattr(self._mix.frames[kind].forms.feed, "snapshot", None) is None:
+        if kind == "book" and self._mix.has_streamed_snapshots:
             texts += [self._mix.snapshot(market, FIRST_NUMBER, self._book, now_ns) for market in markets]
         if texts:
             socket.deliver(texts)

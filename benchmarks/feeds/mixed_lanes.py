@@ -1,4 +1,4 @@
-"""The share of the real mix that lanes take in each declared exchange's format, and the CPU of a message.
+"""The share of the real mix that lanes take in each exchange's format, and the CPU of a message.
 
 One process runs the ingestor's live service, with its timers and heartbeats. Sockets, TLS, raw messages and the log's
 client are left out. ``MIXED_EXCHANGES`` selects among the exchanges.
@@ -19,6 +19,7 @@ from typing import Any, NamedTuple, cast
 from structlog.testing import capture_logs
 
 from benchmarks.feeds.declared_mix import DeclaredMix
+from benchmarks.feeds.handwritten_mix import HandwrittenMix
 from benchmarks.feeds.memory_ingestor import MemoryIngestor, MemorySocket, MovedLoop
 from benchmarks.feeds.real_mix import BEST, FIRST_NUMBER, Message, Mix, real_mix
 from benchmarks.report import Report
@@ -26,7 +27,7 @@ from relay.model.periods import MICROSECOND_NS, MILLISECOND_NS, SECOND_NS
 
 __all__ = ["LaneCost", "lane_cost", "measure_lanes"]
 
-_EXCHANGES = "BITGET GATE KUCOIN MEXC KRAKENFUTURES OKX BYBIT BITSTAMP"
+_EXCHANGES = "BITGET GATE KUCOIN MEXC KRAKENFUTURES OKX BYBIT BITSTAMP KRAKEN COINBASE"
 _RATE = 30_000
 _MESSAGES = 150_000
 _READ_MESSAGES_MAX = 4
@@ -69,15 +70,17 @@ def measure_lanes(report: Report, markets: int, *, quick: bool) -> None:
         )
         sys.stderr.write(f"{report.rows[-1]}\n")
         report.ratio(f"share_in_lanes_{exchange.lower()}", native.share_in_lanes, goal_min=0.95)
+        report.ratio(f"cpu_to_python_{exchange.lower()}", native.cpu_us_a_message / python.cpu_us_a_message)
 
 
 def lane_cost(exchange: str, mix: Mix, markets: int, count: int, *, has_lanes: bool) -> LaneCost:
     """Play up to so many messages of the mix to a new ingestor."""
     loop = MovedLoop()
+    rendered = HandwrittenMix(exchange) if exchange in HandwrittenMix.EXCHANGES else DeclaredMix(exchange)
     try:
         # Each feed would log its start and its end.
         with capture_logs():
-            return loop.run_until_complete(_play(DeclaredMix(exchange), mix, markets, count, has_lanes=has_lanes))
+            return loop.run_until_complete(_play(rendered, mix, markets, count, has_lanes=has_lanes))
     finally:
         loop.close()
         gc.unfreeze()

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-__all__ = ["KeyPath", "LayoutNode", "MessageLayout"]
+import msgspec
+
+__all__ = ["KeyPath", "LayoutNode", "MessageLayout", "constant_node", "object_node"]
 
 KeyPath = tuple[str, ...]
 """The keys that lead to a value. It passes through the array of rows."""
@@ -15,7 +17,8 @@ class LayoutNode(NamedTuple):
     """One JSON value. ``accelerator/ticks/src/exchanges/declared/node.rs`` reads these fields by position.
 
     Attributes:
-        form: "object", "tuple", "rows", "unread", "constant", "symbol", or the name of a field's ``LaneRule``.
+        form: "object", "tuple", "rows", "unread", "constant", "symbol", "changes" (levels that name their sides),
+            "checksum" (Kraken's), or the name of a field's ``LaneRule``.
         texts: a constant's JSON, the texts before and after the symbol, or those of the rule.
         key: its name, if it is a member of an object.
         is_optional: it may be absent or null.
@@ -57,6 +60,17 @@ class MessageLayout(NamedTuple):
         waiting = dict(moves)
         root = _renamed(self.root, (), waiting)
         return None if waiting or _has_equal_keys(root) else self._replace(root=root)
+
+
+def constant_node(value: str | int) -> LayoutNode:
+    """Return the node of a value that must be exactly this."""
+    return LayoutNode("constant", (msgspec.json.encode(value).decode(),))
+
+
+def object_node(**members: LayoutNode | str) -> LayoutNode:
+    """Return an object, for an adapter without a declaration. A member may be given by its form alone."""
+    nodes = {key: LayoutNode(one, ("", "")) if isinstance(one, str) else one for key, one in members.items()}
+    return LayoutNode("object", children=tuple(node._replace(key=key) for key, node in nodes.items()))
 
 
 def _renamed(node: LayoutNode, path: KeyPath, waiting: dict[KeyPath, KeyPath]) -> LayoutNode:

@@ -33,6 +33,7 @@ from ingestors.feeds.engine.connections.address import AddressBudget
 from ingestors.feeds.engine.connections.commands import LiveProtocol, PlanRules
 from ingestors.feeds.engine.connections.isolation import FaultIsolatingProtocol
 from ingestors.feeds.engine.ordering import Merged
+from ingestors.feeds.engine.positions import Positioned
 from ingestors.feeds.lanes import ExchangeLanes
 from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.live_socket import SocketBounds
@@ -145,7 +146,7 @@ def open_live(
         jitter=jitter,
         deliver=deliver,
         fetch_latest=ids.filler.newest if ids else local.recent if local else None,
-        rules=replace(rules, has_local_numbers=local is not None),
+        rules=replace(rules, has_local_numbers=local is not None, has_positions=parts.ordering is Positioned),
         bounds=bounds,
         headers=parts.headers,
         lanes=lanes,

@@ -11,6 +11,7 @@ import pytest
 
 from ingestors.exchanges.definition import BookSync, LocalNumbers
 from ingestors.feeds.engine.values import BookChange, Trades
+from ingestors.feeds.lanes import ANY_CONNECTION, SocketRead
 from relay.model.contracts import AmountUnit
 from relay.protocol.topics import snapshot_topic
 from relay.protocol.v1 import book_pb2, market_pb2
@@ -54,6 +55,10 @@ FEEDS = {
         for exchange, market in DECLARED.items()
         for kind in ("tick", "quote", "book")
     },
+    "kraken book": (SPOT + "KRAKEN", "book", {}),
+    "kraken quotes": (SPOT + "KRAKEN", "quote", {}),
+    "coinbase book": (SPOT + "COINBASE", "book", {}),
+    "coinbase quotes": (SPOT + "COINBASE", "quote", {}),
     "gate contracts": (PERPETUAL + "GATE", "tick", {"unit": AmountUnit(Decimal("0.01"))}),
     "upbit tick": (SPOT + "UPBIT", "tick", {}),
 }
@@ -82,7 +87,7 @@ class Exchange:
         # A trade with such an id is repeated only with the time of its original.
         self.has_local_numbers = isinstance(side.ordering, LocalNumbers)
         self.has_book = isinstance(side.ordering, BookSync)
-        is_written_by_hand = isinstance(side.dialect, str) or ticker.endswith(("OKX", "BYBIT"))
+        is_written_by_hand = isinstance(side.dialect, str) or ticker.endswith(("OKX", "BYBIT", "KRAKEN", "COINBASE"))
         self.frames = None if is_written_by_hand else DeclaredFrames(side.make_protocol().forms)
         self.unsent = []
         self.changed_us = 0
@@ -111,7 +116,13 @@ class Exchange:
         self.changed_us = self.time_us()
         if self.frames:
             return self.frames.levels(lane_frames.SYMBOL, self.number, sides, self.changed_us * 1000)
-        return lane_frames.levels(dialect, self.number, *sides, self.changed_us)
+        return lane_frames.levels(dialect, self.number, *sides, self.changed_us, checksum=self.checksum())
+
+    def checksum(self):
+        """Its amounts have more decimals than the listing says, as those of some real markets do."""
+        if self.ingestor.dialect != "kraken book":
+            return 0
+        return lane_frames.kraken_checksum(*self.whole_book(), decimals=(2, 8))
 
     def trades(self):
         dialect = self.ingestor.dialect
@@ -167,7 +178,8 @@ class Exchange:
         sides = self.whole_book()
         if self.frames:
             return self.frames.snapshot(lane_frames.SYMBOL, self.number, sides, self.time_us() * 1000)
-        return lane_frames.levels(self.ingestor.dialect, self.number, *sides, self.time_us(), is_snapshot=True)
+        how = {"is_snapshot": True, "checksum": self.checksum()}
+        return lane_frames.levels(self.ingestor.dialect, self.number, *sides, self.time_us(), **how)
 
     async def recent(self, _listing):
         return []
@@ -318,6 +330,34 @@ def test_a_trade_that_rest_has_given_with_a_cut_time_is_not_numbered_again(is_na
         return ingestor.feed.output.emitted - emitted
 
     assert after_calm("bitstamp tick", scenario, is_native=is_native) == 1
+
+
+def test_an_update_that_misses_krakens_checksum_ends_the_book_and_is_not_published():
+    async def scenario(exchange, ingestor):
+        assert ingestor.counters.get("live.book.native") > 30
+        exchange.message()
+        exchange.sides[0][exchange.middle - 2] = "77.7"
+        rows = len(data_of(ingestor.logged))
+        ingestor.receive(lane_frames.levels("kraken book", 0, [], [], exchange.time_us(), checksum=exchange.checksum()))
+        ingestor.heartbeat()
+        return data_of(ingestor.logged)[rows:]
+
+    [row] = after_calm("kraken book", scenario)
+    assert "differs from the exchange's checksum" in row.reason
+
+
+@pytest.mark.parametrize("name", ["kraken book", "kraken quotes", "coinbase book", "coinbase quotes"])
+def test_a_lane_without_sequences_takes_no_message_of_a_replaced_connection(name):
+    async def scenario(exchange, ingestor):
+        connections = ingestor.connections
+        message = exchange.message()
+        read = SocketRead(
+            ingestor.wall_ns(), ingestor.wall_ns(), positions=connections._plan.positions(connections.number)
+        )
+        numbers = ANY_CONNECTION, connections.number
+        return [connections.lanes.publish([message], 0, read._replace(connection=one))[0] for one in numbers]
+
+    assert after_calm(name, scenario) == [0, 1]
 
 
 def test_a_late_quote_is_withheld_after_a_connection_was_replaced():

@@ -174,3 +174,15 @@ def test_undated_quotes_do_not_go_back_when_the_faster_connection_is_lost():
     sequences = list(map(identity, rows))
     assert sequences == sorted(sequences)
     assert set(sequences) == set(range(sequences[0], sequences[-1] + 1))
+
+
+@pytest.mark.parametrize(("old_ms", "new_ms", "cut_ms"), [(5, 5, None), (30, 5, None), (5, 30, None), (5, 300, 450)])
+def test_quotes_without_a_sequence_or_a_time_are_logged_once_through_an_overlap(old_ms, new_ms, cut_ms):
+    how = {"old_ms": old_ms, "new_ms": new_ms, "cut_ms": cut_ms}
+    expected, _ = replaced("kraken quotes", **how, is_native=False)
+    rows, _ = replaced("kraken quotes", **how)
+    assert rows == expected
+    positions = [row.position for row in rows]
+    assert positions == sorted(positions)
+    # After a cut, the new run begins with the present quote.
+    assert len(rows) - bool(cut_ms) == len(set(positions)) > MESSAGES

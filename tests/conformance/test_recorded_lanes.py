@@ -50,6 +50,9 @@ CASES = [
     ("width/binance-coinm-2021.gz", "A/USD:A.BINANCE", "quote", None),
     ("width/binance-us-2021.gz", "A/USD.BINANCEUS", "book", None),
     ("books/coinbase-exchange-2021.gz", "A/USD.COINBASE", "tick", None),
+    ("books/coinbase-exchange-2021.gz", "A/USD.COINBASE", "book", None),
+    ("books/coinbase-exchange-2021.gz", "A/USD.COINBASE", "quote", None),
+    ("books/kraken-v2-btcusd-2023.gz", "A/USD.KRAKEN", "book", None),
 ]
 """The last value names a channel that is otherwise only read from captures."""
 

@@ -172,6 +172,17 @@ impl PriceLevels {
         Some(crc32fast::hash(&text))
     }
 
+    /// Returns the [`Self::crc32`] that [`Self::apply_changes`] would leave, unless that cuts to fewer levels.
+    pub fn crc32_after(&self, changes: &mut [Vec<Level>; 2], depth: usize, decimals: (u32, u32)) -> Option<u32> {
+        // Each change removes at most one level, so no deeper one can rise among the best.
+        let mut top = self.copy(depth + changes[0].len().max(changes[1].len()));
+        for (side, changes) in changes.iter_mut().enumerate() {
+            normalize(side, changes);
+            apply(side, &mut top.sides[side], changes);
+        }
+        top.crc32(depth, decimals)
+    }
+
     /// The sum of a side's amounts from its best price to `price`, inclusive.
     pub fn amount_to(&self, side: usize, price: i64) -> i128 {
         let within = self.sides[side].iter().rev().take_while(|level| rank(side, level.0) >= rank(side, price.max(-1)));

@@ -7,7 +7,7 @@ mod wire;
 
 pub use levels::{Level, PriceLevels, Rows};
 pub use pairs::{read_pairs, short_units};
-pub use scan::{Number, read_side};
+pub use scan::{Number, read_changes, read_side};
 pub use wire::PART_LEVELS_MAX;
 
 /// Decimals of a stored number.

@@ -99,10 +99,19 @@ pub fn read_side(text: &[u8], side: usize, decimals: (u32, u32)) -> Option<Vec<L
     pairs::read(text, decimals).or_else(|| {
         let mut scanned = Scanned::default();
         scan(text, Some(side), &mut scanned).ok().filter(|()| scanned[1 - side].is_empty())?;
-        let level =
-            |(price, amount): &(Number, Number)| price.units(decimals.0).ok().zip(amount.units(decimals.1).ok());
-        scanned[side].iter().map(level).collect()
+        in_units(&scanned[side], decimals)
     })
+}
+
+/// Returns the bids and the asks of a list in which each level names its side. `None` as for [`read_side`].
+pub fn read_changes(text: &[u8], decimals: (u32, u32)) -> Option<[Vec<Level>; 2]> {
+    let mut scanned = Scanned::default();
+    scan(text, None, &mut scanned).ok()?;
+    Some([in_units(&scanned[0], decimals)?, in_units(&scanned[1], decimals)?])
+}
+
+fn in_units(levels: &[(Number, Number)], decimals: (u32, u32)) -> Option<Vec<Level>> {
+    levels.iter().map(|(price, amount)| price.units(decimals.0).ok().zip(amount.units(decimals.1).ok())).collect()
 }
 
 /// Appends the levels of `text`. Those that name no side belong to `side`.

@@ -10,8 +10,9 @@ __all__ = ["IngestLanes", "ReceiveLanes", "columns", "record_fields", "run_field
 _Pair: TypeAlias = tuple[int, int]
 _Terms: TypeAlias = tuple[bool, int, int, bool, bool]
 _Framed: TypeAlias = tuple[bytes, int]
-_RunState: TypeAlias = tuple[int, int, int, int, int, int, int, int, _Pair]
-_QuoteStart: TypeAlias = tuple[int, int | None, int | None, int, _Pair | None]
+_Levels: TypeAlias = tuple[tuple[int, int, int, int], _Pair]
+_RunState: TypeAlias = tuple[int, int | None, int, int, int, int, int, int, _Pair]
+_QuoteStart: TypeAlias = tuple[int, int | None, int | None, int, _Pair | None, tuple[int, _Levels] | None]
 _Layout: TypeAlias = tuple[str, Any, bool, int, bool]
 _Field: TypeAlias = tuple[int | None, int, str, int]
 
@@ -118,7 +119,7 @@ class IngestLanes:
 
     def drain_quotes(
         self, symbol: str
-    ) -> tuple[list[_Framed], _Pair, bytes, int, int, _Pair | None, list[bytes]] | None:
+    ) -> tuple[list[_Framed], _Pair, bytes, int, int, _Pair | None, list[bytes], list[tuple[_Levels, int]]] | None:
         """Return new rows, the counts of quotes and of stamps, the last quote and its stamp's time.
 
         The highest time, the leads, and the late quotes before the last one follow.

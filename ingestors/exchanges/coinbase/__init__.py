@@ -8,7 +8,7 @@ from ingestors.exchanges.coinbase.advanced.fills import CoinbaseAdvancedFiller
 from ingestors.exchanges.coinbase.advanced.rest import CoinbaseAdvancedAdapter
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.coinbase.best_prices import open_best_prices
-from ingestors.exchanges.coinbase.books import CoinbaseBookProtocol
+from ingestors.exchanges.coinbase.books import BOOK_LAYOUT, CoinbaseBookProtocol
 from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.coinbase.fills import CoinbaseFiller
 from ingestors.exchanges.coinbase.rest import CoinbaseAdapter
@@ -57,7 +57,8 @@ def _open_books(context: AdapterContext[CoinbaseSettings], _host: HostClient) ->
             "json level2",
             is_sequenced=True,
         )
-    return LiveSide("socket_url", CoinbaseBookProtocol, BookSync(evidence=BookEvidence.NONE), "json level2_batch")
+    sync = BookSync(evidence=BookEvidence.NONE)
+    return LiveSide("socket_url", CoinbaseBookProtocol, sync, "json level2_batch", dialect=BOOK_LAYOUT)
 
 
 DEFINITION = ExchangeDefinition(

@@ -7,10 +7,16 @@ from collections.abc import Sequence
 import msgspec
 
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
+from ingestors.exchanges.message_layout import MessageLayout, constant_node, object_node
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, excerpt, head_text
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, LatestTrade, Trades
 
-__all__ = ["CoinbaseBookProtocol"]
+__all__ = ["BOOK_LAYOUT", "CoinbaseBookProtocol"]
+
+BOOK_LAYOUT = MessageLayout(
+    "book", object_node(type=constant_node("l2update"), product_id="symbol", changes="changes", time="iso_time")
+)
+"""An update, for the lanes."""
 
 
 class _Snapshot(msgspec.Struct, tag="snapshot", gc=False):

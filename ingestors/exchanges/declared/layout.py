@@ -7,13 +7,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-import msgspec
-
 from ingestors.exchanges.declared.declaration import DeclaredBooks, DeclaredFeed, DeclaredQuotes, DeclaredTrades
 from ingestors.exchanges.declared.fields import MessageField
 from ingestors.exchanges.declared.forms import DataForm, FeedForms
 from ingestors.exchanges.declared.templates import TextPattern, Unread
-from ingestors.exchanges.message_layout import LayoutNode, MessageLayout
+from ingestors.exchanges.message_layout import LayoutNode, MessageLayout, constant_node
 from ingestors.feeds.engine.ordering import InOrder, Latest, Rising
 
 __all__ = ["layout_of"]
@@ -101,4 +99,4 @@ def _constant_node(value: object) -> LayoutNode:
         return _ABSENT
     if not isinstance(value, str | int):
         raise _InexpressibleError
-    return LayoutNode("constant", (msgspec.json.encode(value).decode(),))
+    return constant_node(value)

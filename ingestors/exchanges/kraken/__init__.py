@@ -14,7 +14,7 @@ from ingestors.exchanges.definition import (
 )
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.kraken.best_prices import open_best_prices
-from ingestors.exchanges.kraken.books import KrakenBookProtocol, KrakenQuoteProtocol
+from ingestors.exchanges.kraken.books import KrakenBookProtocol, KrakenQuoteProtocol, book_layout, quote_layout
 from ingestors.exchanges.kraken.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.kraken.fills import KrakenFiller
 from ingestors.exchanges.kraken.rest import KrakenAdapter
@@ -43,11 +43,15 @@ def _open_books(context: AdapterContext[KrakenSettings], _host: HostClient) -> L
         partial(KrakenBookProtocol, context.config.own.book_depth),
         BookSync(evidence=BookEvidence.CHECKSUM),
         "json book",
+        dialect=book_layout(context.config.own.book_depth),
+        symbol_of=socket_symbol,
     )
 
 
 def _open_quotes(_context: AdapterContext[KrakenSettings], _host: HostClient) -> LiveSide:
-    return LiveSide("socket_url", KrakenQuoteProtocol, Positioned, "json ticker")
+    return LiveSide(
+        "socket_url", KrakenQuoteProtocol, Positioned, "json ticker", dialect=quote_layout(), symbol_of=socket_symbol
+    )
 
 
 DEFINITION = ExchangeDefinition(

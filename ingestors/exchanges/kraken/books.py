@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from itertools import product
 
 import msgspec
 
 from ingestors.exchanges.kraken.socket import KrakenProtocol
+from ingestors.exchanges.message_layout import LayoutNode, MessageLayout, constant_node, object_node
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, head_text
 from ingestors.feeds.engine.positions import PositionCounter
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Messages
 from relay.model.books.levels import PriceLevels
 
-__all__ = ["DEPTHS", "KrakenBookProtocol", "KrakenQuoteProtocol"]
+__all__ = ["DEPTHS", "KrakenBookProtocol", "KrakenQuoteProtocol", "book_layout", "quote_layout"]
 
 DEPTHS = (10, 25, 100, 500, 1_000)
 _CHECKED_LEVELS = 10
 _PRECISIONS = tuple(product(range(16), range(13)))
+_PRECISIONS_BASE = 100
+"""Lanes get both precisions as one number: that of prices times this, plus that of amounts."""
 
 
 class _Book(msgspec.Struct, gc=False):
@@ -54,14 +56,37 @@ _BOOKS = msgspec.json.Decoder(_BookMessage)
 _TICKERS = msgspec.json.Decoder(_TickerMessage)
 
 
+def book_layout(depth: int) -> MessageLayout:
+    """Return a book's update for the lanes."""
+    row = object_node(symbol="symbol", bids="bids", asks="asks", checksum="checksum", timestamp="iso_time")
+    return MessageLayout("book", _update_node("book", row), depth=depth)
+
+
+def quote_layout() -> MessageLayout:
+    """Return a ticker's update for the lanes."""
+    best = {"bid": "bid_price", "bid_qty": "bid_amount", "ask": "ask_price", "ask_qty": "ask_amount"}
+    return MessageLayout("quote", _update_node("ticker", object_node(symbol="symbol", timestamp="iso_time", **best)))
+
+
+def _update_node(channel: str, row: LayoutNode) -> LayoutNode:
+    rows = LayoutNode("rows", children=(row,))
+    return object_node(channel=constant_node(channel), type=constant_node("update"), data=rows)
+
+
 class _BookChecksumVerifier:
     """Verifies one subscription's book checksums, which depend on the pair's price and amount precisions.
 
     The listed precisions can be wrong: the market list may be an hour old, and a price step may have fewer decimals
     than the precision. If they do not reproduce the first checksum, the precisions that do are used from then on.
+
+    Args:
+        proved: gets the precisions once they are proved, for the ticker's lane.
     """
 
-    def __init__(self, scale: Scale) -> None:
+    def __init__(self, scale: Scale, proved: dict[str, int]) -> None:
+        proved.pop(scale.ticker, None)
+        self._proved = proved
+        self._ticker = scale.ticker
         self._precisions = (scale.price_decimals, scale.amount_decimals)
         self._is_proved = False
 
@@ -72,7 +97,9 @@ class _BookChecksumVerifier:
             if found is None:
                 return False
             self._precisions = found
-        self._is_proved = self._is_proved or any(levels.counts)
+        if not self._is_proved and any(levels.counts):
+            self._is_proved = True
+            self._proved[self._ticker] = self._precisions[0] * _PRECISIONS_BASE + self._precisions[1]
         return True
 
 
@@ -96,6 +123,7 @@ class KrakenBookProtocol(_NonTradeChannelProtocol):
         self._channel = {"channel": "book", "depth": depth}
         self._depth = depth
         self._checksums: dict[str, _BookChecksumVerifier] = {}
+        self.positions: dict[str, int] = {}
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         try:
@@ -106,7 +134,7 @@ class KrakenBookProtocol(_NonTradeChannelProtocol):
                 if (scale := self._scales.get(row.symbol)) is None:
                     continue
                 if is_snapshot:
-                    self._checksums[row.symbol] = _BookChecksumVerifier(scale)
+                    self._checksums[row.symbol] = _BookChecksumVerifier(scale, self.positions)
                 time_ns = self._times.ns(row.timestamp) if row.timestamp or not is_snapshot else 0
                 change = BookChange(scale.ticker, bytes(row.bids), bytes(row.asks), time_ns, received_ns, is_snapshot)
                 change.depth = self._depth
@@ -129,7 +157,8 @@ class KrakenQuoteProtocol(_NonTradeChannelProtocol):
     def __init__(self) -> None:
         super().__init__()
         self._channel = {"channel": "ticker", "event_trigger": "bbo"}
-        self._positions: defaultdict[str, PositionCounter] = defaultdict(PositionCounter)
+        self._counter = PositionCounter()
+        self.positions = self._counter.positions
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         events = []
@@ -141,7 +170,7 @@ class KrakenQuoteProtocol(_NonTradeChannelProtocol):
                     # A market without orders has zeros, and the start of the epoch as its time.
                     has_time = row.timestamp and not row.timestamp.startswith("1970-01-01T00:00:00")
                     quote = make_quote(scale, bid, ask, time_ns=0, received_ns=received_ns)
-                    quote.position = self._positions[row.symbol].take(self._times.ns(row.timestamp) if has_time else 0)
+                    quote.position = self._counter.take(scale.ticker, self._times.ns(row.timestamp) if has_time else 0)
                     events.append(Messages(scale.ticker, (quote,)))
         except (*UNREADABLE, *BAD) as error:
             return self._handle_undecoded_message(data, received_ns, error)

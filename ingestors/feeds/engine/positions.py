@@ -14,10 +14,14 @@ from itertools import pairwise
 from relay.protocol.deadlines import STALE_NS
 from relay.protocol.v1.book_pb2 import Quote
 
-__all__ = ["PositionCounter", "Positioned", "is_same_across_connections"]
+__all__ = ["PositionCounter", "Positioned", "QuoteLevels", "is_same_across_connections"]
 
+QuoteLevels = tuple[tuple[int, int, int, int], tuple[int, int]]
+"""The bid's price and amount and the ask's, and the decimals of prices and of amounts."""
 _SHARED_MIN = 2**40
 _REMEMBERED = 128
+"""So many quotes are always remembered, and more while a connection that is not stale may still repeat them."""
+_REMEMBERED_MAX = 4_096
 
 
 def is_same_across_connections(position: int) -> bool:
@@ -26,18 +30,22 @@ def is_same_across_connections(position: int) -> bool:
 
 
 class PositionCounter:
-    """The positions of one market on one connection."""
+    """Counts the quotes of one connection.
+
+    Attributes:
+        positions: each ticker's last one. Lanes advance those that are the same across connections.
+    """
 
     def __init__(self) -> None:
-        self._first_ns: int | None = None
-        self._position = 0
+        self._first_ns: dict[str, int] = {}
+        self.positions: dict[str, int] = {}
 
-    def take(self, timestamp_ns: int) -> int:
-        """Return the position of the next quote."""
-        if self._first_ns is None:
-            self._first_ns = timestamp_ns
-        self._position = max(self._position + 1, timestamp_ns if timestamp_ns > self._first_ns else 0)
-        return self._position
+    def take(self, ticker: str, timestamp_ns: int) -> int:
+        """Return the position of a ticker's next quote."""
+        has_risen = timestamp_ns > self._first_ns.setdefault(ticker, timestamp_ns)
+        position = max(self.positions.get(ticker, 0) + 1, timestamp_ns if has_risen else 0)
+        self.positions[ticker] = position
+        return position
 
 
 class Positioned:
@@ -45,7 +53,17 @@ class Positioned:
 
     def __init__(self) -> None:
         self._position = 0
-        self._recent: deque[tuple[tuple[int, ...], int]] = deque(maxlen=_REMEMBERED)
+        self._recent: deque[tuple[QuoteLevels, int]] = deque(maxlen=_REMEMBERED_MAX)
+
+    @property
+    def last(self) -> tuple[int, QuoteLevels] | None:
+        """The last quote's position and levels. A quote with a higher position and other levels is new."""
+        return (self._position, self._recent[-1][0]) if self._recent else None
+
+    def follow(self, position: int, recent: Sequence[tuple[QuoteLevels, int]]) -> None:
+        """Account for the quotes that a lane has taken, given the levels and times of receipt of the last ones."""
+        self._position = position
+        self._remember(recent)
 
     def take(self, message: Quote) -> Sequence[Quote]:
         levels = _levels(message)
@@ -57,22 +75,28 @@ class Positioned:
         if message.position <= self._position and self._is_repeat(message, levels):
             return ()
         self._position = message.position
-        self._recent.append((levels, message.received_at))
+        self._remember([(levels, message.received_at)])
         return (message,)
 
-    def _is_repeat(self, quote: Quote, levels: tuple[int, ...]) -> bool:
+    def _remember(self, quotes: Sequence[tuple[QuoteLevels, int]]) -> None:
+        recent = self._recent
+        recent.extend(quotes)
+        while len(recent) > _REMEMBERED and recent[-1][1] - recent[1][1] >= STALE_NS:
+            recent.popleft()
+
+    def _is_repeat(self, quote: Quote, levels: QuoteLevels) -> bool:
         """Return whether a quote is a duplicate, by its levels: the connections may not agree on positions yet."""
         if not self._recent:
             return False
-        is_forgotten = len(self._recent) == _REMEMBERED and quote.received_at < self._recent[0][1]
+        is_forgotten = len(self._recent) >= _REMEMBERED and quote.received_at < self._recent[0][1]
         # Measure a remembered quote's age from when it was replaced, not from when it arrived, because a new
         # connection's first quote may have been unchanged for a long time.
-        replaced = pairwise(self._recent)
+        replaced = pairwise(reversed(self._recent))
         return is_forgotten or any(
-            one == levels and quote.received_at - until_ns < STALE_NS for (one, _), (_, until_ns) in replaced
+            one == levels and quote.received_at - until_ns < STALE_NS for (_, until_ns), (one, _) in replaced
         )
 
 
-def _levels(quote: Quote) -> tuple[int, ...]:
+def _levels(quote: Quote) -> QuoteLevels:
     decimals = quote.price_decimals, quote.amount_decimals
-    return quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount, *decimals
+    return (quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount), decimals

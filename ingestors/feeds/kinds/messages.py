@@ -270,14 +270,14 @@ class MessageFeed(WitnessedFeed):
         if (run := lane.native.drain_quotes(lane.symbol)) is None:
             return False
         output = self.output
-        records, (taken, published), body, published_ns, newest_ns, leads, late = run
+        records, (taken, published), body, published_ns, newest_ns, leads, late, recent = run
         for messages, count in records:
             output.batch.add_framed(messages, count)
         if records or not published:
             self.on_heard()
         last = Quote.FromString(body)
         last.amount_unit = ""
-        self._engine.advance(taken, last, newest_ns, leads, map(Quote.FromString, late))
+        self._engine.advance(taken, last, newest_ns, leads, map(Quote.FromString, late), recent)
         self._store_late_states()
         output.newest_ns = self._engine.numbering.newest_ns
         if published:

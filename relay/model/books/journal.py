@@ -34,7 +34,7 @@ class RunState(NamedTuple):
     """The state of a run that the accelerator needs to write ordinary deltas without calling the journal.
 
     Attributes:
-        sequence: the exchange's last sequence number.
+        sequence: the exchange's last sequence number; None if it has none.
         number, row_ns: the number and time of the last row.
         time_ns: the time of the last update. The next must be at most ``STEP_NS`` earlier, and after ``quiet_ns``.
         checkpoint_ns: from this time on, a checkpoint must be stored before the next delta.
@@ -43,7 +43,7 @@ class RunState(NamedTuple):
     """
 
     depth: int
-    sequence: int
+    sequence: int | None
     number: int
     row_ns: int
     time_ns: int
@@ -127,7 +127,7 @@ class BookJournal:
     def run_state(self) -> RunState | None:
         """Return the state of the run, or None while the next delta would do more than add its row."""
         leads = self._timestamps.leads
-        if self.levels is None or self.sequence is None or leads is None:
+        if self.levels is None or leads is None:
             return None
         if self._undated_snapshot or self._unconfirmed_rows is not None or self.crossed_ns or self._crossed_second:
             return None

@@ -11,6 +11,7 @@ from ingestors.feeds.connections import LiveConnections
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.connections.commands import PlanRules
+from ingestors.feeds.engine.positions import Positioned
 from ingestors.feeds.engine.values import Subscribed
 from ingestors.feeds.kinds.books import BookFeed
 from ingestors.feeds.kinds.builder import FeedBuilder
@@ -118,7 +119,7 @@ class Ingestor(NullSink, NullForwarder):
             clock=self,
             counters=self.counters,
             jitter=lambda _: 0,
-            rules=PlanRules(tracks_freshness=KINDS[kind].has_state),
+            rules=PlanRules(tracks_freshness=KINDS[kind].has_state, has_positions=side.ordering is Positioned),
             lanes=lanes if is_native else None,
         )
         self.connections.ping = self.connections.owes_ack = None

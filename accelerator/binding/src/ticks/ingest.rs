@@ -14,10 +14,10 @@ type Pair = (i64, i64);
 /// `LaneTerms` of `ingestors/feeds/lanes.py`.
 type Terms = (bool, u64, i64, bool, bool);
 /// `QuoteStart` of `ingestors/feeds/engine/messages/`.
-type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>);
-type QuoteRun = (Vec<Framed>, (u64, u64), Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>);
+type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>, Option<(i64, QuoteLevels)>);
+type QuoteRun = (Vec<Framed>, (u64, u64), Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>, Vec<(QuoteLevels, i64)>);
 /// `RunState` of `relay/model/books/journal.py`.
-type BookNumbers = (usize, i64, i64, i64, i64, i64, i64, i64, Pair);
+type BookNumbers = (usize, Option<i64>, i64, i64, i64, i64, i64, i64, Pair);
 
 /// Trades with consecutive ids need no lease and no proof, and may come on any connection.
 const ALWAYS: Terms = (true, 0, i64::MAX, false, false);
@@ -179,7 +179,8 @@ impl IngestLanes {
 
     fn drain_quotes(&mut self, symbol: &str) -> Option<QuoteRun> {
         let run = self.lanes.quotes(symbol.as_bytes())?.drain()?;
-        Some((run.records, run.counts, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of), run.late))
+        let leads = run.leads.map(pair_of);
+        Some((run.records, run.counts, run.last, run.published_ns, run.newest_ns, leads, run.late, run.recent))
     }
 
     fn drain_book(&mut self, symbol: &str) -> Option<(Vec<Framed>, BookNumbers, i64)> {
@@ -215,8 +216,9 @@ impl Positions for SharedPositions<'_> {
 }
 
 fn quote_start(decimals: (u8, u8), amount_unit: String, numbers: QuoteNumbers) -> QuoteStart {
-    let (number, after_sequence, after_ns, newest_ns, leads) = numbers;
-    QuoteStart { decimals, amount_unit, number, after_sequence, after_ns, newest_ns, leads: leads.map(leads_of) }
+    let (number, after_sequence, after_ns, newest_ns, leads, positioned) = numbers;
+    let leads = leads.map(leads_of);
+    QuoteStart { decimals, amount_unit, number, after_sequence, after_ns, newest_ns, leads, positioned }
 }
 
 fn book_start(numbers: BookNumbers, safe: Pair) -> BookStart {

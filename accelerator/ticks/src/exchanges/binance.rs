@@ -31,6 +31,7 @@ pub(super) fn quote<'a>(json: &mut Scanner<'a>, time_key: Option<&[u8]>) -> Opti
         time_ns: None,
         sequence: None,
         previous: None,
+        checksum: None,
         bids: Best::default(),
         asks: Best::default(),
     };
@@ -77,7 +78,15 @@ pub(super) fn delta<'a, Side>(
         }
         Some(())
     })?;
-    Some(Update { symbol: symbol?, time_ns: Some(time_ns?), sequence, previous, bids: bids?, asks: asks? })
+    Some(Update {
+        symbol: symbol?,
+        time_ns: Some(time_ns?),
+        sequence,
+        previous,
+        checksum: None,
+        bids: bids?,
+        asks: asks?,
+    })
 }
 
 /// Reads the members of the event in a stream's wrapper.

@@ -74,6 +74,8 @@ pub(super) struct Update<'a, Side> {
     pub(super) sequence: Option<i64>,
     /// The sequence of the delta before.
     pub(super) previous: Option<i64>,
+    /// Kraken's, of the book after the delta.
+    pub(super) checksum: Option<u32>,
     pub(super) bids: Side,
     pub(super) asks: Side,
 }

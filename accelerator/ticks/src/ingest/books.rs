@@ -19,6 +19,9 @@ use crate::wire::put_text;
 const TOPIC: (&[u8], u8) = (b"|book", BOOK_TYPE);
 /// How far the exchange's clock may be ahead, as in `ingestors/feeds/kinds/book_driver.py`.
 const AHEAD_NS_MAX: i64 = 600_000_000_000;
+/// These two are as in `ingestors/exchanges/kraken/books.py`.
+const CHECKED_LEVELS: usize = 10;
+const PRECISIONS_BASE: i64 = 100;
 
 /// Levels that Python reads while a lane changes them.
 pub type SharedLevels = Arc<Mutex<PriceLevels>>;
@@ -28,8 +31,8 @@ pub type SharedLevels = Arc<Mutex<PriceLevels>>;
 pub struct BookStart {
     /// The depth to which the book is cut, unless its layout has another; 0 for none.
     pub depth: usize,
-    /// The exchange's sequence.
-    pub sequence: i64,
+    /// The exchange's sequence, if it has one.
+    pub sequence: Option<i64>,
     /// The last row's number.
     pub number: i64,
     /// The last row's time.
@@ -133,14 +136,14 @@ impl BookLane {
         out: &mut RingRecords,
     ) -> Option<i64> {
         let time_ns = delta.time_ns?;
-        let sequence = delta.sequence?;
+        let sequence = delta.sequence;
         let is_linked = layout.is_some_and(|layout| layout.is_linked);
         if is_linked {
-            delta.previous = positions.get(&self.outlet.ticker).filter(|last| *last <= sequence);
+            delta.previous = positions.get(&self.outlet.ticker).filter(|last| Some(*last) <= sequence);
         }
         // Cutting the book to its depth may add a removal for each level.
         let is_one_part = 2 * (delta.bids.len() + delta.asks.len()) <= PART_LEVELS_MAX;
-        let is_next = delta.previous == Some(self.next.sequence) && self.is_timely(time_ns, read);
+        let is_next = self.is_next(&delta, read) && self.is_timely(time_ns, read);
         let is_open = !self.is_halted && !self.batch.is_full() && self.outlet.admits_state(read, delta.time_ns);
         if !(is_one_part && is_next && is_open) {
             return None;
@@ -150,7 +153,12 @@ impl BookLane {
         let row_ns = next.row_ns.max(time_ns);
         let mut changes = [delta.bids, delta.asks];
         let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
-        let timing = Timing { time_ns: Some(row_ns), sequence: Some(sequence) };
+        if let Some(checksum) = delta.checksum {
+            let precisions = positions.get(&self.outlet.ticker)?;
+            let decimals = ((precisions / PRECISIONS_BASE) as u32, (precisions % PRECISIONS_BASE) as u32);
+            levels.crc32_after(&mut changes, CHECKED_LEVELS, decimals).filter(|found| *found == checksum)?;
+        }
+        let timing = Timing { time_ns: Some(row_ns), sequence, position: None };
         let outcome = match &self.quotes {
             Some(quotes) => Some(quotes.foresee(&levels, &mut changes, next.safe, timing, read)?),
             None => None,
@@ -159,7 +167,7 @@ impl BookLane {
         if !is_cut || levels.apply_changes(changes, depth).is_err() {
             return None;
         }
-        if is_linked {
+        if let Some(sequence) = sequence.filter(|_| is_linked) {
             positions.set(&self.outlet.ticker, sequence);
         }
         next.leads.take(time_ns - read.received_ns);
@@ -172,7 +180,8 @@ impl BookLane {
             quotes.add(&outcome, read, out);
             return Some(time_ns);
         }
-        let head = [next.row_ns, read.received_ns, next.sequence, next.number].map(|value| Some(value as u64));
+        let head = [Some(next.row_ns), Some(read.received_ns), next.sequence, Some(next.number)];
+        let head = head.map(|value| value.map(|value| value as u64));
         let body = levels.take_delta(&self.head, head).expect("the delta was counted as one part");
         if !self.outlet.is_withheld {
             self.outlet.publish_body(TOPIC, &body, read, out);
@@ -187,6 +196,13 @@ impl BookLane {
 
     fn is_steady(&self) -> bool {
         self.outlet.is_steady && !self.is_halted
+    }
+
+    fn is_next(&self, delta: &Update<'_, Vec<Level>>, read: &Read) -> bool {
+        match self.next.sequence {
+            Some(last) => delta.sequence.is_some() && delta.previous == Some(last),
+            None => delta.sequence.is_none() && delta.previous.is_none() && self.outlet.is_own(read),
+        }
     }
 
     fn is_timely(&self, time_ns: i64, read: &Read) -> bool {

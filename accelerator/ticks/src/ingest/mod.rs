@@ -113,7 +113,7 @@ impl IngestLanes {
             Self::Trades(dialect, lanes) => trades::take(dialect, lanes, message, read, positions, out),
             Self::Quotes(dialect, lanes) => {
                 let quote = dialect.quote(message)?;
-                lanes.get_mut(quote.symbol)?.take(&quote, read, out)
+                lanes.get_mut(quote.symbol)?.take(&quote, read, positions, out)
             }
             Self::Books(dialect, lanes) => {
                 let delta = dialect.delta(message, &|symbol| lanes.get(symbol).map(BookLane::decimals))?;

@@ -33,7 +33,9 @@ pub struct RingRecords {
     pub ends: Vec<usize>,
 }
 
-/// The count or sequence of each ticker's last message on a connection. Python's parser reads and writes them too.
+/// What a connection's protocol checks each ticker's next message against. Python's parser reads and writes it too.
+///
+/// That is the last message's count, sequence or position, or the decimals of a book's checksum.
 pub trait Positions {
     /// Returns `None` if the next message need not follow one.
     fn get(&self, ticker: &str) -> Option<i64>;
@@ -66,6 +68,11 @@ impl Outlet {
     pub(super) fn admits(&self, read: &Read) -> bool {
         let is_followed = self.connection == 0 || [self.connection, ANY_CONNECTION].contains(&read.connection);
         is_followed && read.now_ns < self.lease_end_ns
+    }
+
+    /// Whether a read is of the very connection that it follows. Without sequences, no other's can be placed.
+    pub(super) fn is_own(&self, read: &Read) -> bool {
+        self.connection == read.connection
     }
 
     /// Whether a state may pass without a new look at its connection's proof.

@@ -1,8 +1,11 @@
 //! The lane of a ticker's quotes. It continues a run of `ingestors/feeds/engine/messages/`.
 
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+
 use super::leads::{Leads, STEP_NS};
 use super::log_batch::{Framed, LogBatch};
-use super::outlet::{Outlet, Read, RingRecords};
+use super::outlet::{Outlet, Positions, Read, RingRecords};
 use crate::QUOTE_TYPE;
 use crate::exchanges::{Best, Update};
 use crate::json::scaled;
@@ -11,15 +14,20 @@ use crate::wire::{implicit, put_numbers, put_text};
 const TOPIC: (&[u8], u8) = (b"|quote", QUOTE_TYPE);
 /// A lane with so many late quotes declines, which makes Python drain it.
 const LATE_MAX: usize = 10_000;
+/// These are as in `ingestors/feeds/engine/positions.py`.
+const SHARED_POSITION_MIN: i64 = 1 << 40;
+const REMEMBERED: RangeInclusive<usize> = 128..=4_096;
+const STALE_NS: i64 = 2_750_000_000;
 
 /// The bid's price and amount and the ask's, and the decimals of prices and of amounts.
 pub type QuoteLevels = ((i64, i64, i64, i64), (u8, u8));
 
-/// A quote's exchange time and sequence, where it has them.
+/// A quote's exchange time, sequence and position, where it has them.
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
     pub(super) time_ns: Option<i64>,
     pub(super) sequence: Option<i64>,
+    pub(super) position: Option<i64>,
 }
 
 /// Which quote may come next.
@@ -38,6 +46,8 @@ pub struct QuoteStart {
     pub newest_ns: i64,
     /// `None` while the exchange has dated too few quotes.
     pub leads: Option<Leads>,
+    /// The last quote's position and levels, if quotes are ordered by position.
+    pub positioned: Option<(i64, QuoteLevels)>,
 }
 
 /// What a lane has accepted since it was last drained.
@@ -56,6 +66,8 @@ pub struct QuoteRun {
     pub leads: Option<Leads>,
     /// Those before the last one that came late and have no exchange time. They have no numbers.
     pub late: Vec<Vec<u8>>,
+    /// The levels and times of receipt of the last ones, if they have positions.
+    pub recent: Vec<(QuoteLevels, i64)>,
 }
 
 /// An open lane.
@@ -64,6 +76,7 @@ pub struct QuoteLane {
     next: QuoteStart,
     batch: LogBatch,
     late: Vec<Vec<u8>>,
+    recent: VecDeque<(QuoteLevels, i64)>,
     last: Vec<u8>,
     published_ns: i64,
     taken: u64,
@@ -78,6 +91,7 @@ impl QuoteLane {
             next,
             batch: LogBatch::default(),
             late: Vec::new(),
+            recent: VecDeque::new(),
             last: Vec::new(),
             published_ns: 0,
             taken: 0,
@@ -100,6 +114,7 @@ impl QuoteLane {
             newest_ns: self.next.newest_ns,
             leads: self.next.leads,
             late: std::mem::take(&mut self.late),
+            recent: std::mem::take(&mut self.recent).into(),
         })
     }
 
@@ -121,20 +136,36 @@ impl QuoteLane {
         (!self.batch.is_empty() && self.outlet.is_steady).then(|| (self.outlet.ticker.as_str(), self.batch.drain()))
     }
 
-    pub(super) fn take(&mut self, quote: &Update<'_, Best<'_>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
-        let timing = Timing { time_ns: quote.time_ns, sequence: quote.sequence };
+    pub(super) fn take(
+        &mut self,
+        quote: &Update<'_, Best<'_>>,
+        read: &Read,
+        positions: &dyn Positions,
+        out: &mut RingRecords,
+    ) -> Option<i64> {
+        let (bid_price, ask_price, price_decimals) = both(quote.bids.0, quote.asks.0, self.next.decimals.0)?;
+        let (bid_amount, ask_amount, amount_decimals) = both(quote.bids.1, quote.asks.1, self.next.decimals.1)?;
+        let levels = ((bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals));
+        let timing = match self.next.positioned {
+            None => Timing { time_ns: quote.time_ns, sequence: quote.sequence, position: None },
+            Some((last, last_levels)) => {
+                // Its timestamp gives only the position. Python drops a repeat, and places another connection's quote.
+                let before = positions.get(&self.outlet.ticker).filter(|before| *before >= SHARED_POSITION_MIN)?;
+                let position = quote.time_ns?.max(before + 1);
+                (position > last && levels != last_levels && self.outlet.is_own(read)).then_some(())?;
+                Timing { time_ns: None, sequence: None, position: Some(position) }
+            }
+        };
         if !self.admits(timing, read) {
             return None;
         }
-        let (bid_price, ask_price, price_decimals) = both(quote.bids.0, quote.asks.0, self.next.decimals.0)?;
-        let (bid_amount, ask_amount, amount_decimals) = both(quote.bids.1, quote.asks.1, self.next.decimals.1)?;
-        self.add(
-            ((bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals)),
-            timing,
-            read,
-            out,
-        );
-        Some(quote.time_ns.unwrap_or(0))
+        if let Some(position) = timing.position {
+            positions.set(&self.outlet.ticker, position);
+            self.next.positioned = Some((position, levels));
+            self.remember(levels, read.received_ns);
+        }
+        self.add(levels, timing, read, out);
+        Some(timing.time_ns.unwrap_or(0))
     }
 
     pub(super) fn admits(&self, quote: Timing, read: &Read) -> bool {
@@ -188,6 +219,9 @@ impl QuoteLane {
         put_numbers(fields, &mut self.last);
         if !self.outlet.is_withheld {
             put_text(12, next.amount_unit.as_bytes(), &mut self.last);
+        }
+        put_numbers([(13, quote.position)], &mut self.last);
+        if !self.outlet.is_withheld {
             self.outlet.publish_body(TOPIC, &self.last, read, out);
             self.published_ns = read.published_ns;
         }
@@ -203,6 +237,16 @@ impl QuoteLane {
             _ if self.next.number == 0 => false,
             Some(after) => quote.sequence.is_some_and(|sequence| sequence < after),
             None => quote.time_ns.zip(self.next.after_ns).is_some_and(|(time_ns, after_ns)| time_ns < after_ns),
+        }
+    }
+
+    fn remember(&mut self, levels: QuoteLevels, received_ns: i64) {
+        let recent = &mut self.recent;
+        recent.push_back((levels, received_ns));
+        while recent.len() > *REMEMBERED.start()
+            && (recent.len() > *REMEMBERED.end() || received_ns - recent[1].1 >= STALE_NS)
+        {
+            recent.pop_front();
         }
     }
 

@@ -105,7 +105,9 @@ class BookEngine:
     @property
     def expected(self) -> RunState | None:
         """The state from which a lane may apply deltas; None if the engine must handle the next one."""
-        if self.has_deadline or self._schedule.is_fetching or self._fetched is not None or self._first_sequence is None:
+        if self.has_deadline or self._schedule.is_fetching or self._fetched is not None:
+            return None
+        if self._first_sequence is None and self.journal.sequence is not None:
             return None
         if self._freshness is None or self._freshness.connection != self._connection or self._replacement:
             return None

@@ -53,6 +53,8 @@ class LiveProtocol(Protocol):
 def positions_of(protocol: LiveProtocol) -> dict[str, int] | None:
     """Return a protocol's last count or position of each ticker, if it checks the next message against that.
 
+    For Kraken's books, it is the decimals of the checksum.
+
     Lanes take such a message only if they can make the same check, and update the entry.
     """
     return getattr(protocol, "positions", None)
@@ -79,6 +81,7 @@ class PlanRules:
         has_local_numbers: the connections carry trades without consecutive ids, so no id reveals a loss.
         has_books: the connections carry the kind "book".
         has_quotes_from_books: they carry the updates of books, of which only the quotes are wanted.
+        has_positions: they carry quotes that each connection counts, so none may be dropped unread.
     """
 
     tickers_max: int = 200
@@ -98,6 +101,7 @@ class PlanRules:
     has_local_numbers: bool = False
     has_books: bool = False
     has_quotes_from_books: bool = False
+    has_positions: bool = False
 
 
 @dataclass(frozen=True, slots=True)

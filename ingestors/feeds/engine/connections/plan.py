@@ -198,14 +198,14 @@ class ConnectionPlan:
     def is_duplicating_predecessor(self, number: int) -> bool:
         """Return whether a replacement connection delivers duplicates that its feeds do not need.
 
-        Feeds of books and of locally numbered trades do need them.
+        Feeds of books, of locally numbered trades and of quotes with positions do need them.
         """
         connection = self._connections.get(number)
         if connection is None or connection.replaces is None:
             return False
         rules = self._rules
         return connection.is_complete and not (
-            rules.has_books or rules.has_quotes_from_books or rules.has_local_numbers
+            rules.has_books or rules.has_quotes_from_books or rules.has_local_numbers or rules.has_positions
         )
 
     def is_valid_for_successors(self, number: int) -> bool:

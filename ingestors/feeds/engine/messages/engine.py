@@ -24,6 +24,7 @@ from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.messages.staleness import StateStaleness
 from ingestors.feeds.engine.ordering import OutOfSequence, Sequencer
+from ingestors.feeds.engine.positions import QuoteLevels
 from ingestors.feeds.engine.quiet import QuietTimeTracker
 from relay.model.books.validity import TimestampCheck
 from relay.model.scaled import INT64_MAX
@@ -42,6 +43,7 @@ class LaneAcceptConditions(NamedTuple):
         number: the last message's number; 0 if its run has ended.
         after_sequence, after_ns: the message's sequence and time must exceed these, unless they are None.
         leads: see :attr:`~relay.model.books.validity.TimestampCheck.leads`.
+        positioned: see :attr:`MessageOrder.last_positioned`.
     """
 
     number: int
@@ -49,6 +51,7 @@ class LaneAcceptConditions(NamedTuple):
     after_ns: int | None
     newest_ns: int
     leads: tuple[int, int] | None
+    positioned: tuple[int, QuoteLevels] | None
 
 
 class MessageEngine:
@@ -130,20 +133,27 @@ class MessageEngine:
         if is_joining or self._is_doubted or numbering.is_undecided or timestamps.is_suspect:
             return None
         number = (numbering.last_number or 0) if numbering.is_unbroken else 0
-        return LaneAcceptConditions(number, *after, numbering.newest_ns, timestamps.leads)
+        return LaneAcceptConditions(number, *after, numbering.newest_ns, timestamps.leads, self.order.last_positioned)
 
     def advance(
-        self, count: int, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()
+        self,
+        count: int,
+        last: Any,
+        newest_ns: int,
+        leads: tuple[int, int] | None,
+        late: Iterable[Any] = (),
+        recent: Sequence[tuple[QuoteLevels, int]] = (),
     ) -> None:
         """Record the messages that a lane has handled under the conditions of :attr:`expected`.
 
         Args:
             last: the lane's last message, without its amount unit.
             late: earlier states that arrived late and have no number.
+            recent: the levels and times of receipt of the last states, if they have positions.
         """
         for state in late:
             self._replace_suppressed_state(state)
-        self.order.follow(last, leads)
+        self.order.follow(last, leads, recent)
         self._message_counter += count
         self._is_at_first_state = False
         self.present = last

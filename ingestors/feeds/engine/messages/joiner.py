@@ -134,7 +134,7 @@ class MessageJoiner:
     def _is_outdated(self, state: Any, last: Any) -> bool:  # noqa: PLR0911 - one case a line
         """Return whether a replaced connection or a predecessor has delivered a newer state."""
         order = self._order
-        if last is None or not order.has_stream_position(state) or order.has_positions:
+        if last is None or not order.has_stream_position(state):
             return False
         if order.position(state) >= order.position(last):
             return False
@@ -143,6 +143,8 @@ class MessageJoiner:
             return False  # Two connections never overlap for that long.
         if delay_ns <= 0:
             return True  # The state arrived first, and has waited in a buffer.
+        if order.has_positions:
+            return is_same_across_connections(state.position)
         if order.position(state) <= 0:
             return False  # A state from REST has no sequence number.
         if not is_dated(state):

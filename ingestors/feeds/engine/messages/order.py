@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ingestors.feeds.engine.ordering import DistinctEvents, InOrder, Latest, Merged, Rising, Sequencer
-from ingestors.feeds.engine.positions import Positioned
+from ingestors.feeds.engine.positions import Positioned, QuoteLevels
 from relay.model.books.validity import TimestampCheck
 
 __all__ = ["MessageOrder", "is_dated"]
@@ -49,8 +49,13 @@ class MessageOrder:
 
     @property
     def lane_after(self) -> tuple[int | None, int | None] | None:
-        """As :attr:`after`, but also for messages that were ordered already, all of which are new."""
-        return (None, None) if type(self._sequencer) is InOrder else self.after
+        """As :attr:`after`, but also for messages that were ordered already, and for those with positions."""
+        return (None, None) if type(self._sequencer) is InOrder or self.last_positioned else self.after
+
+    @property
+    def last_positioned(self) -> tuple[int, QuoteLevels] | None:
+        """See :attr:`Positioned.last`; None for any other strategy."""
+        return self._sequencer.last if isinstance(self._sequencer, Positioned) else None
 
     def check_time(self, message: Any) -> bool | None:
         """Return whether a message's timestamp confirms the previous one; None if it cannot be checked."""
@@ -79,8 +84,11 @@ class MessageOrder:
             one.timestamp = time_ns
         return ordered
 
-    def follow(self, last: Any, leads: tuple[int, int] | None) -> None:
-        """Account for messages that a lane has ordered."""
+    def follow(self, last: Any, leads: tuple[int, int] | None, recent: Sequence[tuple[QuoteLevels, int]]) -> None:
+        """Account for messages that a lane has ordered. ``recent`` is as for :meth:`Positioned.follow`."""
+        if isinstance(self._sequencer, Positioned):
+            self._sequencer.follow(last.position, recent)
+            return
         number = last.number
         last.number = 0
         self._sequencer.take(last)

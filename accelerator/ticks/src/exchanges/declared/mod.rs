@@ -48,6 +48,7 @@ impl Layout {
             time_ns: row.time_ns.or(row.sent_ns),
             sequence: row.sequence,
             previous: None,
+            checksum: None,
             bids,
             asks,
         })
@@ -66,6 +67,14 @@ impl Layout {
         }
         let sequence = row.sequence.or(self.is_linked.then_some(time_ns / 1_000));
         let [bids, asks] = sides;
-        Some(Update { symbol, time_ns: Some(time_ns), sequence, previous: row.previous, bids, asks })
+        Some(Update {
+            symbol,
+            time_ns: Some(time_ns),
+            sequence,
+            previous: row.previous,
+            checksum: row.checksum,
+            bids,
+            asks,
+        })
     }
 }

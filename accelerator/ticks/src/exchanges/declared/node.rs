@@ -34,6 +34,8 @@ pub(super) enum Form {
     Unread,
     /// The bids (0) or the asks (1).
     Side(usize),
+    /// Levels that each name their side.
+    Changes,
     Scalar(Rule),
 }
 
@@ -57,6 +59,7 @@ pub(super) enum Rule {
     Previous,
     First,
     Counter,
+    Checksum,
     BestPrice(usize),
     BestAmount(usize),
 }
@@ -93,6 +96,7 @@ impl Node {
             "unread" => Form::Unread,
             "bids" => Form::Side(0),
             "asks" => Form::Side(1),
+            "changes" => Form::Changes,
             name => Form::Scalar(Rule::named(name, &described.texts)?),
         };
         Some(Self { form, key: described.key.as_bytes().into(), is_optional: described.is_optional })
@@ -124,6 +128,7 @@ impl Rule {
             "previous" => Self::Previous,
             "first" => Self::First,
             "counter" => Self::Counter,
+            "checksum" => Self::Checksum,
             "bid_price" => Self::BestPrice(0),
             "bid_amount" => Self::BestAmount(0),
             "ask_price" => Self::BestPrice(1),

@@ -1,6 +1,6 @@
 //! Walks a message and its layout together, in one pass.
 
-use relay_accel_books::{Level, read_side};
+use relay_accel_books::{Level, read_changes, read_side};
 
 use super::node::{Form, Node};
 use super::row::Row;
@@ -28,13 +28,15 @@ pub(super) struct Reader<'a, 'l> {
     json: Scanner<'a>,
     wanted: Wanted<'l>,
     sides: [Side<'a>; 2],
+    /// The levels of both sides, if the message has them in one list.
+    changes: Option<&'a [u8]>,
     /// The rows in an array of trades, without the values around it.
     pub(super) items: Vec<Row<'a>>,
 }
 
 impl<'a, 'l> Reader<'a, 'l> {
     pub(super) fn new(message: &'a [u8], wanted: Wanted<'l>) -> Self {
-        Self { json: Scanner(message), wanted, sides: Default::default(), items: Vec::new() }
+        Self { json: Scanner(message), wanted, sides: Default::default(), changes: None, items: Vec::new() }
     }
 
     /// Reads the whole message, and returns the values that are not in [`Self::items`].
@@ -49,6 +51,9 @@ impl<'a, 'l> Reader<'a, 'l> {
     /// Returns the bids and the asks of a delta, in units of its book's decimals.
     pub(super) fn sides(self, symbol: &[u8]) -> Option<[Vec<Level>; 2]> {
         let Wanted::Delta(decimals_of) = self.wanted else { return None };
+        if let Some(text) = self.changes {
+            return read_changes(text, decimals_of(symbol)?);
+        }
         let levels = |index, side| match side {
             Side::Absent => Some(Vec::new()),
             Side::Levels(levels) => Some(levels),
@@ -71,6 +76,7 @@ impl<'a, 'l> Reader<'a, 'l> {
             Form::Tuple(items) => self.tuple(items, row),
             Form::Rows(item) => self.rows(item, row),
             Form::Side(side) => self.side(*side, row),
+            Form::Changes => self.json.any().map(|text| self.changes = Some(text)),
             Form::Unread | Form::Scalar(_) => self.json.any().map(drop),
         }
     }

@@ -15,6 +15,7 @@ pub(super) struct Row<'a> {
     pub(super) sent_ns: Option<i64>,
     pub(super) sequence: Option<i64>,
     pub(super) previous: Option<i64>,
+    pub(super) checksum: Option<u32>,
     pub(super) price: Option<&'a [u8]>,
     pub(super) amount: Option<&'a [u8]>,
     pub(super) is_buy: Option<bool>,
@@ -61,6 +62,7 @@ impl<'a> Row<'a> {
             Rule::Previous => self.previous = Some(whole(text).filter(|previous| *previous > 0)?),
             Rule::First => self.previous = Some(whole(text)? - 1),
             Rule::Counter => self.set_count(whole(text)?),
+            Rule::Checksum => self.checksum = Some(whole(value.0)?.try_into().ok()?),
             Rule::BestPrice(side) => self.best[*side].0 = text,
             Rule::BestAmount(side) => self.best[*side].1 = text,
         }
