@@ -104,6 +104,29 @@ def test_archive_and_bars_are_the_same(seed):
     assert len(folded(batched)[1].final) > 10
 
 
+@pytest.mark.parametrize("seed", range(6))
+def test_record_batches_give_the_bars_of_single_ticks(seed):
+    """Some ticks state their quote amount, as those of contracts do, and a few have an id that is no number."""
+    chance = random.Random(seed)
+    batched, single = [], []
+    for key, value, offset in logs(seed)[0]:
+        if not value.startswith(BATCH_PREFIX):
+            batched.append((key, value, offset))
+            single.append((key, value, offset))
+            continue
+        ticks = [tick_of_row(key.decode(), EPOCH, row) for row in batch_rows(value)]
+        for tick in ticks:
+            tick.exchange_trade_id = f"x{tick.trade_id}"
+            tick.trade_id = chance.choice([tick.trade_id] * 500 + ["", "x", "1" * 19])
+            if offset % 3 == 0:
+                tick.quote_amount = chance.getrandbits(62)
+                tick.quote_decimals = chance.choice([4] * 30 + [0, 9, 19])
+        batched.append((key, record_batch_of(TICK.type_id, [tick.SerializeToString() for tick in ticks]), offset))
+        single += [(key, encode_record(tick), offset) for tick in ticks]
+    assert folded(batched) == folded(single)
+    assert len(folded(batched)[1].final) > 10
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_a_damaged_batch_is_stored_whole_or_quarantined(seed):
     chance, records = random.Random(seed), []
