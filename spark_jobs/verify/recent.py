@@ -27,14 +27,15 @@ class RecentChecks:
     """One thread calls :meth:`poll` every few seconds.
 
     Attributes:
-        warnings: why a check has failed, for ``relay status``.
+        warnings: why a check has failed or is late, for ``relay status``.
     """
 
     def __init__(self, settings: TableSettings, counters: Counters, *, now_ns: int) -> None:
         self._settings = settings
         self._counters = counters
+        self._quotes = RecentQuoteCheck(now_ns=now_ns)
         self._checks: dict[str, RecentQuoteCheck | RecentTradeCheck] = {
-            "quotes": RecentQuoteCheck(now_ns=now_ns),
+            "quotes": self._quotes,
             "trades": RecentTradeCheck(),
         }
         self._polled_ns = now_ns
@@ -61,7 +62,7 @@ class RecentChecks:
                 warnings.append(f'new {name} stay at the grade "received", because their check has failed: {reason}')
             else:
                 self._report_losses(name, findings)
-        self.warnings = warnings
+        self.warnings = [*warnings, self._quotes.warning] if self._quotes.warning else warnings
 
     def close(self) -> None:
         """Close the catalog's connections."""

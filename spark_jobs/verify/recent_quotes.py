@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import threading
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
+import psutil
 import pyarrow as pa
 
 from relay.model.evidence import Run
@@ -22,7 +24,9 @@ from relay.tables.verify.marks import Finding
 __all__ = ["RecentQuoteCheck", "comparison_step_ns"]
 
 _STEP_NS = 20 * SECOND_NS
-"""The shortest time whose rows are compared at once."""
+"""The usual time whose rows are compared at once."""
+_STEP_NS_MIN = 5 * SECOND_NS
+"""A sink's file has this much, and is read whole."""
 _STEP_NS_MAX = 4 * MINUTE_NS
 _STEP_NS_PER_MARKET = SECOND_NS // 10
 """A step costs the same for each market however few rows it has, so many markets get longer ones."""
@@ -31,12 +35,31 @@ _DISORDER_NS = 15 * SECOND_NS
 """How far a market's stored rows may be behind the newest row of their table."""
 _AT_START_NS = 15 * MINUTE_NS
 _BEHIND_MAX_NS = HOUR_NS
+_LATE_NS = 20 * MINUTE_NS
+_ROWS_A_CALL_MIN = 500_000
+_ROWS_PER_IDLE_SECOND = 300_000
+"""With this, a call takes about half of the processor time that the machine has left unused since the one before."""
+
+
+class _RecentRows(NamedTuple):
+    """What a table has of a range: each market's newest time, the first time of any, and about how many rows."""
+
+    newest_ns: dict[str, int]
+    first_ns: int
+    rows: int
 
 
 class RecentQuoteCheck:
-    """Follows the tables of quotes and books."""
+    """Follows the tables of quotes and books, with the processor time that the recording does not need.
 
-    def __init__(self, *, now_ns: int) -> None:
+    Attributes:
+        warning: says that the check does not keep up; otherwise empty.
+    """
+
+    def __init__(self, *, now_ns: int, idle_seconds: Callable[[], float] = lambda: psutil.cpu_times().idle) -> None:
+        self._idle_seconds = idle_seconds
+        self._idle_s = idle_seconds()
+        self.warning = ""
         self._finder = LostQuoteFinder()
         self._began_ns = now_ns - _AT_START_NS
         self._checked_ns = self._began_ns
@@ -47,22 +70,28 @@ class RecentQuoteCheck:
             self._checked_ns = min(max(self._checked_ns, now_ns - _BEHIND_MAX_NS), now_ns)
             self._finder = LostQuoteFinder()
         self._began_ns = self._checked_ns
+        self.warning = ""
+        rows_left = self._take_row_budget()
         quotes = tables.snapshot(QUOTE)
         books = tables.snapshot(BOOK)
         recent = Range(self._checked_ns, now_ns)
-        newest_books, book_rows = _newest_times(books, recent)
-        tickers = sorted(ticker for ticker in newest_books if not facts_of(ticker).has_quotes_from_books)
-        newest_quotes, quote_rows = _newest_times(quotes, recent) if tickers else ({}, 0)
-        tickers = [ticker for ticker in tickers if ticker in newest_quotes or self._finder.knows(ticker)]
-        if not tickers or not newest_quotes:
+        of_books = _recent_rows(books, recent)
+        tickers = sorted(ticker for ticker in of_books.newest_ns if not facts_of(ticker).has_quotes_from_books)
+        if not tickers:
+            return []
+        of_quotes = _recent_rows(quotes, recent)
+        tickers = [ticker for ticker in tickers if ticker in of_quotes.newest_ns or self._finder.knows(ticker)]
+        if not tickers or not of_quotes.newest_ns:
             return []
         # The tables show how far the sinks have come, which the clock would not.
-        stored_ns = min(max(newest_quotes.values()), max(newest_books.values()), now_ns) - _DISORDER_NS
+        stored_ns = min(max(of_quotes.newest_ns.values()), max(of_books.newest_ns.values()), now_ns) - _DISORDER_NS
         agreeing = defaultdict[str, list[Range]](list)
         lost = defaultdict[str, list[Range]](list)
-        step_ns = comparison_step_ns(len(tickers), book_rows + quote_rows, now_ns - self._checked_ns)
+        span_ns = now_ns - min(of_books.first_ns, of_quotes.first_ns)
+        step_ns = comparison_step_ns(len(tickers), of_books.rows + of_quotes.rows, span_ns)
         # The rest of a long step waits for the next call.
-        while self._checked_ns + step_ns - _STEP_NS < stored_ns and not stopping.is_set():
+        due_ns = stored_ns - max(0, step_ns - _STEP_NS)
+        while self._checked_ns < due_ns and rows_left > 0 and not stopping.is_set():
             within = Range(self._checked_ns, min(stored_ns, self._checked_ns + step_ns))
             own_quotes = _read(quotes, QUOTE, tickers, within, QUOTE_COLUMNS)
             own_books = _read(books, BOOK, tickers, within, BOOK_COLUMNS)
@@ -70,6 +99,12 @@ class RecentQuoteCheck:
                 agreeing[ticker] += compared.agreeing
                 lost[ticker] += compared.lost
             self._checked_ns = within.end_ns
+            rows_left -= len(own_quotes) + len(own_books)
+        if stored_ns - self._checked_ns > _LATE_NS:
+            self.warning = (
+                'new quotes stay at the grade "received", because the machine has no spare time to compare them with '
+                "their books; give it more cores, or record fewer markets"
+            )
         return [Finding(ticker, QUOTE.name, agreeing[ticker], lost=lost[ticker]) for ticker in agreeing]
 
     def restart(self) -> None:
@@ -77,18 +112,27 @@ class RecentQuoteCheck:
         self._finder = LostQuoteFinder()
         self._checked_ns = self._began_ns - _STEP_NS
 
+    def _take_row_budget(self) -> int:
+        before_s = self._idle_s
+        self._idle_s = self._idle_seconds()
+        return max(_ROWS_A_CALL_MIN, int((self._idle_s - before_s) * _ROWS_PER_IDLE_SECOND))
+
 
 def comparison_step_ns(markets: int, rows: int, span_ns: int) -> int:
     """Return the time to compare at once, given the rows that are stored of a span."""
     fitting_ns = span_ns * _STEP_ROWS_MAX // max(1, rows)
-    return max(_STEP_NS, min(markets * _STEP_NS_PER_MARKET, fitting_ns, _STEP_NS_MAX))
+    wanted_ns = min(max(markets * _STEP_NS_PER_MARKET, _STEP_NS), _STEP_NS_MAX)
+    return max(_STEP_NS_MIN, min(wanted_ns, fitting_ns))
 
 
-def _newest_times(snapshot: SeriesSnapshot, within: Range) -> tuple[dict[str, int], int]:
-    """Return each market's newest time, and about how many rows all have in the range."""
+def _recent_rows(snapshot: SeriesSnapshot, within: Range) -> _RecentRows:
     runs = snapshot.summarized_runs(None, within)
-    newest = {ticker: max(run.last_ns for run in own) for ticker, own in runs.items()}
-    return newest, sum(_rows_since(run, within.start_ns) for own in runs.values() for run in own)
+    newest_ns = {ticker: max(run.last_ns for run in own) for ticker, own in runs.items()}
+    all_runs = [run for own in runs.values() for run in own]
+    first_ns = min((run.first_ns for run in all_runs), default=within.end_ns)
+    return _RecentRows(
+        newest_ns, max(within.start_ns, first_ns), sum(_rows_since(one, within.start_ns) for one in all_runs)
+    )
 
 
 def _rows_since(run: Run, start_ns: int) -> int:

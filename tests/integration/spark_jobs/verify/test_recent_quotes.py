@@ -2,6 +2,7 @@
 
 import random
 import threading
+from contextlib import closing
 
 import numpy as np
 import pytest
@@ -12,13 +13,14 @@ from relay.model.ranges import ALL_TIME, Range, intersect, length_ns, subtract
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
+from relay.tables.reader import open_tables
 from relay.tables.verify.lost_quotes import LostQuoteFinder
 from spark_jobs.imports.job import ImportRequest, import_files
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.sink.job import SINKS
 from spark_jobs.verify import recent_quotes
 from spark_jobs.verify.recent import RecentChecks
-from spark_jobs.verify.recent_quotes import comparison_step_ns
+from spark_jobs.verify.recent_quotes import RecentQuoteCheck, comparison_step_ns
 from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
 
@@ -164,7 +166,7 @@ def test_real_quotes_agree_with_their_books_and_a_planted_loss_does_not(recorded
 
 @pytest.mark.parametrize(
     ("markets", "rows_a_minute", "seconds"),
-    [(1, 0, 20), (2_000, 60_000, 200), (2_000, 400_000, 60), (2_000, 10**7, 20), (10_000, 0, 240)],
+    [(1, 0, 20), (2_000, 60_000, 200), (2_000, 400_000, 60), (2_000, 10**7, 5), (10_000, 0, 240)],
 )
 def test_many_markets_are_compared_in_longer_steps_as_far_as_their_rows_fit(markets, rows_a_minute, seconds):
     assert comparison_step_ns(markets, rows_a_minute, 60 * S) == seconds * S
@@ -176,3 +178,19 @@ def test_a_loss_is_found_once_a_long_step_is_stored(tmp_path, monkeypatch, step_
     ticker = "BTC/USDT.BINANCE"
     lake = recorded(tmp_path, {ticker: lambda step: not 300 <= step < 305})
     assert bool(lake.missing(ticker, "quote", RECORDED)) == is_found
+
+
+def test_a_busy_machine_leaves_the_check_for_later_and_says_so(tmp_path, monkeypatch):
+    ticker = "BTC/USDT.BINANCE"
+    lake = recorded(tmp_path, {ticker: lambda step: not 600 <= step < 605})
+    monkeypatch.setattr(recent_quotes, "_ROWS_A_CALL_MIN", 100)
+    monkeypatch.setattr(recent_quotes, "_LATE_NS", 30 * S)
+    idle_seconds = iter([0, 0, 1])
+    check = RecentQuoteCheck(now_ns=MIDNIGHT, idle_seconds=lambda: next(idle_seconds))
+
+    def lost():
+        with closing(open_tables(lake.settings.tables())) as tables:
+            return [span for one in check.findings(tables, at(STEPS), stopping=threading.Event()) for span in one.lost]
+
+    assert (lost(), "no spare time" in check.warning) == ([], True)
+    assert (lost(), check.warning) == ([Range(at(599) + 1, at(605))], "")
