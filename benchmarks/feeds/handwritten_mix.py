@@ -48,10 +48,10 @@ class HandwrittenMix(DeclaredMix):
         symbol = self.symbol(message.market)
         if message.kind == "tick":
             trade = number, fields["p"], fields["q"], "sell" if fields["m"] else "buy"
-            return bytes(lane_frames.trades(self._dialect, [trade], time_ns // 1_000, symbol))
+            return lane_frames.trades(self._dialect, [trade], time_ns // 1_000, symbol)
         if message.kind == "quote":
             sides = [[fields["b"], fields["B"]]], [[fields["a"], fields["A"]]]
-            return bytes(lane_frames.levels("kraken ticker", number, *sides, time_ns // 1_000, symbol=symbol))
+            return lane_frames.levels("kraken ticker", number, *sides, time_ns // 1_000, symbol=symbol)
         return self._book_text(message.market, [fields["b"], fields["a"]], time_ns, is_snapshot=False)
 
     def snapshot(self, market: int, number: int, book: Levels, time_ns: int) -> bytes:  # noqa: ARG002 - no sequences
@@ -80,4 +80,4 @@ class HandwrittenMix(DeclaredMix):
             book.apply_json(msgspec.json.encode(sides[0]), msgspec.json.encode(sides[1]), _KRAKEN_DEPTH)
             checksum = book.crc32(10, *_DECIMALS) or 0
         how = {"is_snapshot": is_snapshot, "symbol": self.symbol(market), "checksum": checksum}
-        return bytes(lane_frames.levels(f"{self._dialect} book", 0, *sides, time_ns // 1_000, **how))
+        return lane_frames.levels(f"{self._dialect} book", 0, sides[0], sides[1], time_ns // 1_000, **how)

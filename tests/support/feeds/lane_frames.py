@@ -45,7 +45,7 @@ def _bybit(topic, kind, time_ms, data, symbol=SYMBOL):
     return compact({"topic": f"{topic}.{symbol}", "ts": time_ms + 2, "type": kind, "data": data, "cts": time_ms})
 
 
-def trades(dialect, rows, time_us, symbol=SYMBOL):
+def trades(dialect, rows, time_us, symbol=SYMBOL) -> bytes:
     """Rows are id, price, amount and side. An exchange that sends one trade in a message takes the first."""
     time_ms = time_us // 1000
     iso = _iso(time_us)
@@ -76,7 +76,7 @@ def trades(dialect, rows, time_us, symbol=SYMBOL):
     return compact({"stream": "x", "data": fields | {"T": time_ms if number % 2 else time_us, "m": side == "buy"}})
 
 
-def levels(dialect, sequence, bids, asks, time_us, *, is_snapshot=False, symbol=SYMBOL, checksum=0):
+def levels(dialect, sequence, bids, asks, time_us, *, is_snapshot=False, symbol=SYMBOL, checksum=0) -> bytes:
     """Return a quote or a book's message. Each sequence follows the one before by one."""
     time_ms = time_us // 1000
     exchange, *_, channel = dialect.split()
