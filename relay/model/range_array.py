@@ -9,7 +9,7 @@ from typing import Any, overload
 import numpy as np
 import numpy.typing as npt
 
-from relay.model.ranges import Range, intersect, subtract
+from relay.model.ranges import Range, subtract
 from relay.model.scaled import INT64_MAX, INT64_MIN
 
 __all__ = ["RangeArray"]
@@ -33,7 +33,7 @@ class RangeArray(Sequence[Range]):
         """Concatenate sequences of ranges, without sorting or merging them."""
         arrays = [part if isinstance(part, RangeArray) else cls._from_ranges(part) for part in parts if part]
         if len(arrays) <= 1:
-            return arrays[0] if arrays else cls()
+            return arrays[0] if arrays else _EMPTY
         return cls(np.concatenate([one.starts for one in arrays]), np.concatenate([one.ends for one in arrays]))
 
     @classmethod
@@ -52,7 +52,7 @@ class RangeArray(Sequence[Range]):
     def __getitem__(self, index: slice | npt.NDArray[Any]) -> RangeArray: ...
     def __getitem__(self, index: int | slice | npt.NDArray[Any]) -> Range | RangeArray:
         if isinstance(index, int):
-            return Range(int(self.starts[index]), int(self.ends[index]))
+            return Range(self.starts.item(index), self.ends.item(index))
         return RangeArray(self.starts[index], self.ends[index])
 
     def __eq__(self, other: object) -> bool:
@@ -90,7 +90,11 @@ class RangeArray(Sequence[Range]):
     def inside(self, whole: Range) -> RangeArray:
         """Return the parts of these ranges that lie within ``whole``."""
         if len(self.starts) == 1:
-            return self._from_ranges(intersect(whole, self))
+            own = self[0]
+            part = Range(max(own.start_ns, whole.start_ns), min(own.end_ns, whole.end_ns))
+            if part.start_ns >= part.end_ns:
+                return _EMPTY
+            return self if part == own else RangeArray([part.start_ns], [part.end_ns])
         starts = np.maximum(self.starts, whole.start_ns)
         return RangeArray(starts, np.minimum(self.ends, min(whole.end_ns, INT64_MAX))).united()
 
@@ -116,3 +120,6 @@ class RangeArray(Sequence[Range]):
         edges = np.sort(np.concatenate([self.starts, self.ends, others.starts, others.ends]), kind="stable")
         pieces = RangeArray(edges[:-1], edges[1:])
         return pieces[(pieces.ends > pieces.starts) & pieces.overlap(self)]
+
+
+_EMPTY = RangeArray()

@@ -48,7 +48,10 @@ ALL_TIME = Range(0, 2**63 - 1)
 
 def union(ranges: Iterable[Range]) -> list[Range]:
     """Return ascending, disjoint, non-touching ranges that cover the same times."""
-    return [Range(first, last + 1) for first, last in _to_interval_set(ranges).spans]
+    filled = [one for one in ranges if one.start_ns < one.end_ns]
+    if len(filled) <= 1:
+        return filled
+    return [Range(first, last + 1) for first, last in _to_interval_set(filled).spans]
 
 
 def subtract(whole: Range, covered: Iterable[Range]) -> list[Range]:

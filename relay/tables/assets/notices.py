@@ -112,7 +112,7 @@ def _has_settled_rates(grid: AssetGrid, index: int) -> bool:
 
 
 def _unknown_size(grid: AssetGrid, index: int) -> str:
-    if not (grid.counts[index] & np.isnan(grid.values["contract_size"][index]))[1:].any():
+    if not np.count_nonzero((grid.counts[index] & np.isnan(grid.values["contract_size"][index]))[1:]):
         return ""
     if grid.plan.markets[index].sizes:
         return "lacks amounts: the stated value of its candles, trades or open interest contradicts its contract size"
@@ -131,7 +131,7 @@ def _interest_outlier(grid: AssetGrid, index: int) -> str:
     others = last[(last > 0) & (grid.types == "perpetual") & (np.arange(len(last)) != index)]
     if size in market.size_verdicts or not len(others):
         return ""
-    factor = last[index] / np.clip(last[index], others.min(), others.max())
+    factor = last[index] / min(max(last[index], others.min()), others.max())
     usual = usual_unit(market.name)
     if usual is not None and size == float(usual.size):
         is_outlier = len(others) > 1 and last[index] >= _DOMINANCE_FACTOR * others.sum()
@@ -156,7 +156,7 @@ def _changed_interval(grid: AssetGrid, index: int) -> str:
 
 def _unknown_interval(grid: AssetGrid, index: int) -> str:
     is_unknown = np.isnan(grid.values["funding_rate"][index]) & ~np.isnan(grid.values["stated_funding_rate"][index])
-    if grid.types[index] != "perpetual" or not is_unknown[1:].any():
+    if grid.types[index] != "perpetual" or not np.count_nonzero(is_unknown[1:]):
         return ""
     return "lacks funding rates: their interval is unknown until a settlement is recorded or fetched"
 
@@ -164,7 +164,7 @@ def _unknown_interval(grid: AssetGrid, index: int) -> str:
 def _stale_derivative(grid: AssetGrid, index: int) -> str:
     """Most exchanges' mute channel of derivative tickers cannot be told from a quiet one, and counts as complete."""
     series = grid.plan.markets[index].series.get(DERIVATIVE.name)
-    ages_ns = np.nan_to_num(grid.values["derivative_age_ns"][index, 1:])
+    ages_ns = np.fmax(grid.values["derivative_age_ns"][index, 1:], 0)
     age_ns = ages_ns.max(initial=0)
     if series is None or age_ns <= MINUTE_NS or age_ns * series.rows <= _STALE_ROWS * length_ns(series.covered):
         return ""

@@ -56,7 +56,7 @@ def rank_by_funding_spread(tables: TableReader, template: AssetQuery, at_ns: int
     plans = _plans_with_funding(reads, template, at_ns)
     plans = [replace(plan, markets=[one for one in plan.markets if one.market_type != "spot"]) for plan in plans]
     settlements = read_settlements(reads, _markets_of(plans), Range(at_ns, at_ns + 1))
-    grids = list(_grids(reads, plans, at_ns, settlements))
+    grids = list(_grids(reads, plans, at_ns, settlements, with_settled=True))
     notices = [text for grid in grids for text in value_notices(grid, only_funding=True).values()]
     return ranked(list(map(ranking_row, grids))), notices
 
@@ -77,7 +77,7 @@ def market_overview(tables: TableReader, template: AssetQuery, at_ns: int) -> tu
     settlements = read_settlements(reads, markets, Range(at_ns - (_PAID_DAYS[-1] + 1) * DAY_NS, at_ns + 1))
     columns = defaultdict[str, list[object]](list)
     notices = []
-    for grid in _grids(reads, plans, at_ns, settlements):
+    for grid in _grids(reads, plans, at_ns, settlements, with_settled=False):
         more = _day_values(grid, bars, hour_ns) | _paid_values(grid, settlements, at_ns)
         for name, values in _market_columns(grid, more).items():
             columns[name] += compress(values, grid.counts[:, -1])
@@ -129,7 +129,12 @@ def _markets_of(plans: Sequence[AssetPlan]) -> list[AssetMarket]:
 
 
 def _grids(
-    reads: AssetReads, plans: Sequence[AssetPlan], at_ns: int, settlements: Mapping[str, Settlements]
+    reads: AssetReads,
+    plans: Sequence[AssetPlan],
+    at_ns: int,
+    settlements: Mapping[str, Settlements],
+    *,
+    with_settled: bool,
 ) -> Iterator[AssetGrid]:
     # A grid begins with the time before its first. Repeating the time saves a read of each market.
     times = np.array([at_ns, at_ns])
@@ -141,7 +146,9 @@ def _grids(
         if not market.counts_at(times)[0]:
             return {}
         sampler = PreparedSampler(reads, market, at_ns, tickers.get(market.ticker), settlements.get(market.ticker))
-        found = sampler.contract(times) | sampler.settled(np.full(3, at_ns))
+        found = sampler.contract(times)
+        if with_settled:
+            found |= sampler.settled(np.full(3, at_ns))
         if not market.series.keys().isdisjoint((QUOTE.name, BOOK.name, TICK.name)) or np.isnan(found["mark_price"][0]):
             found |= sampler.best_levels(times) | {"last_price": unknown_values(len(times))}
             if len(without_price(found)):
@@ -187,7 +194,11 @@ def _paid_values(grid: AssetGrid, settlements: Mapping[str, Settlements], at_ns:
     markets = grid.plan.markets
     end_ns = paid_until_ns(markets, at_ns)
     found = {f"funding_paid_{days}d": unknown_values(len(markets)) for days in _PAID_DAYS}
+    # Each sum is that of the steps since its start.
+    edges = end_ns - np.array([*reversed(_PAID_DAYS), 0]) * DAY_NS
     for index, market in enumerate(markets):
-        for days, values in zip(_PAID_DAYS, found.values(), strict=True) if market.ticker in settlements else ():
-            values[index] = settlements[market.ticker].paid(np.array([end_ns - days * DAY_NS, end_ns]))[0]
+        if market.ticker in settlements:
+            sums = settlements[market.ticker].paid(edges)[::-1].cumsum()
+            for values, paid in zip(found.values(), sums, strict=True):
+                values[index] = paid
     return found

@@ -79,6 +79,8 @@ class _SeriesTotals:
 
     @property
     def runs(self) -> Runs:
+        if len(self.run_parts) == 1:
+            return self.run_parts[0]
         return np.concatenate([np.zeros((len(RUN_COLUMNS), 0), np.int64), *self.run_parts], axis=1)
 
     def run_list(self) -> list[Run]:
@@ -87,7 +89,7 @@ class _SeriesTotals:
     def add_runs(self, totals: _Columns) -> None:
         is_run = totals["first"] != NO_RUN
         if is_run.any():
-            self.run_parts.append(np.stack([totals[name][is_run] for name in RUN_COLUMNS]))
+            self.run_parts.append(np.array([totals[name] for name in RUN_COLUMNS])[:, is_run])
 
     def count(self, totals: _Columns) -> None:
         self.rows += int(totals["rows"].sum())
@@ -99,7 +101,7 @@ class _SeriesTotals:
     def add_source(self, source: str, totals: _Columns, row_ns: int) -> None:
         """Add the rows of a source. ``row_ns`` is the time that a row spans."""
         rows = int(totals["rows"].sum())
-        rows_before, ranges = self.by_source.get(source, (0, RangeArray()))
+        rows_before, ranges = self.by_source.get(source, (0, ()))
         ranges = RangeArray.of(ranges, RangeArray(totals["min_ns"], totals["max_ns"] + row_ns))
         self.by_source[source] = rows_before + rows, ranges.united()
 

@@ -134,13 +134,16 @@ class SeriesSnapshot:
 
         def read(group: RowGroup) -> pa.Table:
             rows = self.rows_of(group, None, within, columns)
-            return rows if group.ticker else rows.filter(pc.is_in(rows["ticker"], wanted))
+            # Each filter hashes all names, so small groups are filtered together.
+            is_filtered_later = group.ticker or len(rows) <= len(names)
+            return rows if is_filtered_later else rows.filter(pc.is_in(rows["ticker"], wanted))
 
         with storage_errors(self._error_context):
             parts = self._map_groups(read, self._row_groups_for_tickers(names, within))
         rows = pa.concat_tables([columns.empty_table(), *parts]).combine_chunks()
-        ranks = pc.index_in(rows["ticker"], wanted).to_numpy()
-        return rows.take(np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks)))
+        ranks = pc.index_in(rows["ticker"], wanted).fill_null(-1).to_numpy()
+        order = np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks))
+        return rows.take(order[np.count_nonzero(ranks < 0) :])
 
     def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
         """Return about the first ``rows`` rows, or fewer if they are wide, and the time up to which they reach.
