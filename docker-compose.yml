@@ -490,10 +490,10 @@ services:
     environment:
       RELAY_NOTIFY_URLS: ${NOTIFY_URLS:-}
       RELAY_NOTIFY_STATUS_PORT: "9570"
-      # It reads no file there. All volumes are on one disk, unless the engine is told otherwise.
-      RELAY_NOTIFY_DATA_FOLDER: /var/lib/relay/notify
+      # For the daily verification's results, and for the free space: all volumes are usually on one disk.
+      RELAY_NOTIFY_DATA_FOLDER: /var/lib/relay/history
       RELAY_CLIENT_HOST: gateway
-    volumes: ["notify:/var/lib/relay/notify:ro"]
+    volumes: ["notify:/var/lib/relay/notify:ro", "history:/var/lib/relay/history:ro"]
     networks: [inside, edge]
     healthcheck:
       <<: *healthy

@@ -16,7 +16,7 @@ from ingestors.exchanges.corrections import check_correction
 from ingestors.exchanges.registry import definition_of
 from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.released import EXCHANGE_SETTINGS, with_released_settings
-from relay.config.corrections import parse_correction
+from relay.config.corrections import check_consistent, parse_correction
 from relay.config.exchanges import PUBLIC_DATA, ExchangeName, registered_exchanges
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.config.known import did_you_mean_hint
@@ -178,6 +178,7 @@ class IngestorSettings(_Base):
         corrections = [parse_correction(text) for text in texts if text.strip()]
         for correction in corrections:
             check_correction(correction, definition_of(correction.exchange))
+        check_consistent(corrections)
         return tuple(map(str, corrections))
 
     @field_validator("public_data")

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from itertools import combinations
 from typing import NamedTuple
 
 from relay.config.exchanges import registered_exchanges
 from relay.model.books.evidence import GONE
 from relay.model.kinds.registry import BOOK, KINDS, kind_word
 
-__all__ = ["Correction", "corrections_of", "parse_correction"]
+__all__ = ["Correction", "check_consistent", "corrections_of", "parse_correction"]
 
 _LENGTH_MAX = 500
 _FORM = re.compile(r"(\w+)(?::([\w-]+))?\s+(\w+)\s+(address|channel|field)\s+(\S+?)\s*->\s*(\S+)", re.IGNORECASE)
@@ -79,6 +80,27 @@ def parse_correction(text: str) -> Correction:
             "only a book's check or a value of a derivative ticker can be done without"
         )
     return correction
+
+
+def check_consistent(corrections: Sequence[Correction]) -> None:
+    """Refuse two corrections that replace the same thing of one feed in different ways.
+
+    Raises:
+        ValueError: naming both.
+    """
+    for one, other in combinations(corrections, 2):
+        is_same_segment = None in (one.segment, other.segment) or one.segment == other.segment
+        is_same_subject = (one.exchange, one.kind, one.subject, one.old) == (
+            other.exchange,
+            other.kind,
+            other.subject,
+            other.old,
+        )
+        if is_same_segment and is_same_subject and one.new != other.new:
+            raise ValueError(
+                f"expected one correction of a {one.subject}, got {one.public_text!r} and {other.public_text!r}; "
+                "remove one, or name the segment of each"
+            )
 
 
 def corrections_of(texts: Iterable[str], exchange: str, segment: str, kind: str) -> list[Correction]:

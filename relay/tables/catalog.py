@@ -126,8 +126,11 @@ def open_sql_catalog(settings: TableSettings, *, what: str) -> Iterator[SqlCatal
         yield cast("SqlCatalog", catalog)
 
 
-def ensure_tables(catalog: Catalog) -> None:
+def ensure_tables(catalog: Catalog, *, rolls_back: bool = True) -> None:
     """Create the namespace and the tables that are missing, and give older tables the columns that were added since.
+
+    Args:
+        rolls_back: undo a job's newest commit if one of its files is lost.
 
     Raises:
         SettingsError: the catalog holds our tables under another catalog name, or has lost a table.
@@ -135,7 +138,7 @@ def ensure_tables(catalog: Catalog) -> None:
     check_catalog_name(catalog)
     with suppress(NamespaceAlreadyExistsError, IntegrityError):
         catalog.create_namespace(NAMESPACE)
-    if isinstance(catalog, SqlCatalog):
+    if rolls_back and isinstance(catalog, SqlCatalog):
         for row in local_tables(catalog):
             if row.table_namespace == NAMESPACE:
                 roll_back(catalog, row)

@@ -1,7 +1,7 @@
 """Copies a consistent version of the tables into a folder, while jobs and maintenance keep running.
 
-A table's files never change, and their names are never used again. So a file that the target has is not copied twice,
-and damage to the original cannot reach it. A new data file is checked before it gets its name.
+A table's files never change, and their names are never used again. So a file that the target has intact is not copied
+twice, and damage to the original cannot reach it. A new data file is checked before it gets its name.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import json
 import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -23,6 +22,7 @@ from pyiceberg.table.metadata import TableMetadataUtil
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
+from relay.tables.iceberg.avro_files import is_readable_avro
 from relay.tables.iceberg.checked_reads import check_file, unchecked
 from relay.tables.iceberg.files import SyncedFileIO, file_system, is_local, list_folder, plain_path, sync_path
 from relay.tables.iceberg.recovery import catalog_rows, set_tables, snapshot_files_with_sizes
@@ -153,7 +153,8 @@ class TableCopy:
         folder = path.parents[1]
         self._originals[folder] = head.folder
         text = json.dumps(head.metadata).encode()
-        named.add(self._write_if_missing(path, len(text), partial(Path.write_bytes, data=text)))
+        write = partial(Path.write_bytes, data=text)
+        named.add(self._write_if_missing(path, len(text), write, is_intact=lambda copy: copy.read_bytes() == text))
         data_files = []
         for file, size in snapshot_files_with_sizes(
             TableMetadataUtil.parse_obj(head.metadata), newest_only=False, folder=folder
@@ -169,7 +170,16 @@ class TableCopy:
         if is_local(location):
             # A local size check needs no request, so do it even if the target already has the file.
             _check_size(location, size, Path(location).stat().st_size)
-        return self._write_if_missing(path, size, partial(self._write_copy, location, size))
+        is_intact = _is_intact_data_file if location.endswith(".parquet") else partial(self._is_equal, location)
+        return self._write_if_missing(path, size, partial(self._write_copy, location, size), is_intact=is_intact)
+
+    def _is_equal(self, location: str, copy: Path) -> bool:
+        """Compare a manifest with its original. It has no checksum that would tell which of the two has changed."""
+        with unchecked(self._io.new_input(location)).open(seekable=False) as source:
+            original = source.read()
+        if copy.read_bytes() != original and not is_readable_avro(original):
+            raise ValueError(f"{location} cannot be read, and differs from its copy in the backup")
+        return bool(copy.read_bytes() == original)
 
     def _write_copy(self, location: str, size: int, path: Path) -> None:
         if is_local(location):
@@ -209,11 +219,12 @@ class TableCopy:
                 output.write(block)
         _check_size(location, size, path.stat().st_size)
 
-    def _write_if_missing(self, path: Path, size: int, write: Callable[[Path], object]) -> Path:
-        """Copy a file unless the target has it complete, sync it, and return its path."""
-        with suppress(FileNotFoundError):
-            if path.stat().st_size == size:
-                return path
+    def _write_if_missing(
+        self, path: Path, size: int, write: Callable[[Path], object], *, is_intact: Callable[[Path], bool] = Path.exists
+    ) -> Path:
+        """Copy a file unless the target has it intact, sync it, and return its path."""
+        if path.exists() and path.stat().st_size == size and is_intact(path):
+            return path
         part = path.with_name(f"{path.name}.part")
         self._added.append(part)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -267,6 +278,14 @@ def _path_in_warehouse(warehouse: Path, location: str) -> Path:
     """Return a metadata file's path within a warehouse folder. A copied catalog still has the original's paths."""
     path = Path(plain_path(location))
     return path if path.is_relative_to(warehouse) else warehouse.joinpath(*path.parts[-4:])  # namespace/table/…
+
+
+def _is_intact_data_file(path: Path) -> bool:
+    try:
+        check_file(SyncedFileIO().new_input(str(path)), is_thorough=True)
+    except DamagedFileError:
+        return False
+    return True
 
 
 def _check_size(location: str, expected: int, found: int) -> None:

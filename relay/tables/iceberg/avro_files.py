@@ -25,7 +25,7 @@ from pyiceberg.typedef import Record
 from pyiceberg.types import StructType
 from pyiceberg.utils.schema_conversion import AvroSchemaConversion
 
-__all__ = ["AvroDecoder", "AvroEncoder", "avro_header", "is_whole_avro", "rewritten_avro"]
+__all__ = ["AvroDecoder", "AvroEncoder", "avro_header", "is_readable_avro", "is_whole_avro", "rewritten_avro"]
 
 _SCHEMA_KEY = "avro.schema"
 _SCHEMAS_MAX = 64
@@ -44,6 +44,17 @@ def is_whole_avro(data: bytes) -> bool:
     marker = data[-SYNC_SIZE:]
     # The header's map ends with a zero byte, then comes the marker that also ends each block.
     return data.startswith(MAGIC) and any(marker) and b"\0" + marker in data
+
+
+def is_readable_avro(data: bytes) -> bool:
+    """Return whether all records of a file can be decoded by its own schema."""
+    if not is_whole_avro(data):
+        return False
+    try:
+        rewritten_avro(data, lambda *_: None)
+    except Exception:  # noqa: BLE001 - the codecs raise errors of many types for damaged bytes
+        return False
+    return True
 
 
 class AvroDecoder:

@@ -52,14 +52,15 @@ class TableRewriter:
     Args:
         room_bytes: if disk space is low, about how many bytes to rewrite at a time. After each part, the replaced files
             and the table's earlier snapshots are deleted to free space.
+        is_dry_run: leave a commit that has lost a file as it is.
     """
 
-    def __init__(self, settings: TableSettings, *, room_bytes: int | None = None) -> None:
+    def __init__(self, settings: TableSettings, *, room_bytes: int | None = None, is_dry_run: bool = False) -> None:
         self._room_bytes = room_bytes
         self._dead = defaultdict[str, DeadFiles](DeadFiles)
         self._catalog = open_catalog(settings)
         with storage_errors("creating the tables"):
-            ensure_tables(self._catalog)
+            ensure_tables(self._catalog, rolls_back=not is_dry_run)
 
     def close(self) -> None:
         """Close the catalog's connections."""

@@ -193,7 +193,7 @@ def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *,
 
     settings = _load_job_settings(data, config)
     audit, who = _audit_log_and_actor(settings)
-    with closing(DamagedFiles(settings.tables())) as tables:
+    with closing(DamagedFiles(settings.tables(), is_dry_run=dry_run)) as tables:
         damaged = tables.find(files)
         if not damaged:
             click.echo("found no damaged or lost file, so nothing was set aside")

@@ -165,6 +165,14 @@ def test_all_parts_share_one_memory_that_belongs_to_their_user_alone(name):
     assert {f"uid={user}", f"gid={group}", "mode=0700"} <= set(options["o"].split(","))
 
 
+def test_the_notifier_reads_the_folder_in_which_the_jobs_note_their_verification():
+    notify, history = (compose()["services"][name] for name in ("notify", "history"))
+    folder = notify["environment"]["RELAY_NOTIFY_DATA_FOLDER"]
+    assert history["environment"]["RELAY_JOB_CHECKPOINT_FOLDER"] == f"{folder}/checkpoints"
+    assert f"history:{folder}" in history["volumes"]
+    assert f"history:{folder}:ro" in notify["volumes"]
+
+
 def test_the_network_between_the_parts_has_no_way_out():
     assert compose()["networks"]["inside"] == {"internal": True}
 

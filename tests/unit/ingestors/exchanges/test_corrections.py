@@ -113,3 +113,10 @@ def test_an_address_is_corrected_and_never_shown():
 def test_a_wrong_correction_is_refused(text, error):
     with pytest.raises(ValidationError, match=error):
         IngestorSettings(corrections=(text,))
+
+
+def test_corrections_that_contradict_each_other_are_refused():
+    first = "OKX trades field data.px -> data.p"
+    assert len(IngestorSettings(corrections=(first, "OKX trades field data.sz -> data.q")).corrections) == 2
+    with pytest.raises(ValueError, match=r"one correction of a field, got .*data\.p' and .*data\.price'"):
+        IngestorSettings(corrections=(first, "OKX trades field data.px -> data.price"))

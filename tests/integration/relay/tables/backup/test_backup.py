@@ -192,6 +192,26 @@ def test_a_damaged_original_does_not_replace_a_good_backup(data, lake, tmp_path)
     assert rows_in(tmp_path / "copy")["tick"] == 30
 
 
+@pytest.mark.parametrize("pattern", ["*.parquet", "*-m*.avro", "snap-*.avro", "*.metadata.json"])
+def test_a_damaged_copy_is_replaced_by_the_next_backup(data, lake, tmp_path, pattern):
+    back_up(data, tmp_path / "copy")
+    copy = next((tmp_path / "copy" / "lake" / "warehouse" / "market" / "ticks").rglob(pattern))
+    intact = copy.read_bytes()
+    copy.write_bytes(intact[:100] + bytes([intact[100] ^ 1]) + intact[101:])
+    back_up(data, tmp_path / "copy")
+    assert (copy.read_bytes(), rows_in(tmp_path / "copy")["tick"]) == (intact, 30)
+
+
+def test_an_unreadable_manifest_does_not_replace_its_good_copy(data, lake, tmp_path):
+    back_up(data, tmp_path / "copy")
+    original = next((data / "lake" / "warehouse" / "market" / "ticks").rglob("*-m*.avro"))
+    content = original.read_bytes()
+    original.write_bytes(content[:-60] + bytes(60))
+    with pytest.raises(StorageError, match=f"{original.name} cannot be read"):
+        back_up(data, tmp_path / "copy")
+    assert rows_in(tmp_path / "copy")["tick"] == 30
+
+
 def at(number):
     return FIRST_DAY_NS + number * 10**6
 

@@ -23,6 +23,7 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, subtract
 from relay.observability import Counters
 from relay.supervisor.folder.backup import back_up
+from relay.tables import catalog
 from relay.tables.backup.upload import upload_tables
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.manifests import FILE_SUMMARIES
@@ -357,6 +358,12 @@ def test_a_backup_keeps_its_sound_copy_while_the_original_is_set_aside(lake, tmp
     shutil.rmtree(lake.folder / "warehouse/market/ticks/set-aside")
     back_up(tmp_path / "data", tmp_path / "copy")
     assert not copy.exists()
+
+
+def test_a_dry_run_rolls_no_commit_back(lake, monkeypatch):
+    three_files(lake)
+    monkeypatch.setattr(catalog, "roll_back", lambda *_: pytest.fail("a dry run has changed a table"))
+    assert "found no damaged" in lake.run(set_aside, "--dry-run")
 
 
 @pytest.mark.parametrize("harm", ["flipped", "lost"])
