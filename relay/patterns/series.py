@@ -86,7 +86,7 @@ SERIES: Mapping[str, Series] = {
         lambda bid, ask, _: ((ask - bid) * 20_000 * 10**_RATIO_DECIMALS // (bid + ask), _RATIO_DECIMALS)
     ),
     **{name: _derivative_series(name) for name in ("mark_price", "index_price")},
-    "basis_bps": Series(DERIVATIVE, _basis_bps),
+    "basis_bps": Series(DERIVATIVE, _basis_bps, is_slow=True),
     **{name: _derivative_series(name, is_slow=True) for name in ("funding_rate", "open_interest")},
 }
 SERIES_NAMES = (*SERIES, FUNDING_SPREAD)

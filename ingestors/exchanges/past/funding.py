@@ -65,8 +65,9 @@ class FundingPages:
             until_ns = within.end_ns + INTERVAL_MAX_NS
             server_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=until_ns))
             around = Range(max(_EARLIEST_NS, within.start_ns - INTERVAL_MAX_NS), min(server_ns, until_ns))
+            listed = await self._fetch_settlements(task, around)
             found, proved = funding_rows_and_coverage(
-                await self._fetch_settlements(task, around), within, settled_ns=server_ns - _SETTLING_NS
+                listed, within, settled_ns=server_ns - _SETTLING_NS, listed_ns=task.listing.listed_ns or 0
             )
             while len(found) > _RECORD_ROWS_MAX:
                 await task.emit(rows_record(API, found[:_RECORD_ROWS_MAX], ()))

@@ -94,10 +94,11 @@ def read_settlements(reads: AssetReads, markets: Sequence[AssetMarket], within: 
             arrays = settlement_arrays(rows)
             for ticker, own in rows_by_ticker(rows):
                 parts.setdefault(ticker, []).append(tuple(array[own] for array in arrays))
+    by_ticker = {market.ticker: market for market in markets}
     found = {}
     for ticker, own_parts in parts.items():
         times, rates, seconds, is_special = map(np.concatenate, zip(*own_parts, strict=True))
-        found[ticker] = Settlements(times, rates, seconds, is_special, funded[ticker].covered)
+        found[ticker] = Settlements(times, rates, seconds, is_special, by_ticker[ticker].funded)
     return found
 
 

@@ -58,6 +58,7 @@ class AssetMarket:
         multiplier: the coins that one unit of its base is.
         sizes: each contract size with the time from which the market list has shown it.
         unlisted: the times after a delisting or an expiry, and those in which its ticker named another coin.
+        listed_ns: when the exchange first listed it; 0 if that is not stated.
         bars: its stored periods of bars.
         changes: by kind, when its recordings began and ended.
         evidence: why it counts for the asset.
@@ -81,6 +82,7 @@ class AssetMarket:
     size_verdicts: Mapping[float, bool] = field(default_factory=dict)
     earlier_jump: str = ""
     last_funding: tuple[float, float] = (np.nan, np.nan)
+    listed_ns: int = 0
 
     def listed_as(self, states: Sequence[Market], multiplier: float) -> AssetMarket:
         """Return it with the facts of its states in the market list, oldest first."""
@@ -94,8 +96,10 @@ class AssetMarket:
         elif not sizes and name.exchange in EXCHANGES and (unit := usual_unit(name)) is not None:
             sizes = [(0, float(unit.size))]
         # Rows from before the stated listing are kept: they are of a life that the list no longer shows.
-        unlisted = [one.span for one in unlisted_periods(states) if one.span.start_ns]
-        return replace(self, multiplier=multiplier, sizes=sizes, unlisted=unlisted)
+        absences = [one.span for one in unlisted_periods(states)]
+        unlisted = [span for span in absences if span.start_ns]
+        listed_ns = next((span.end_ns for span in absences if not span.start_ns), 0)
+        return replace(self, multiplier=multiplier, sizes=sizes, unlisted=unlisted, listed_ns=listed_ns)
 
     @cached_property
     def name(self) -> Ticker:
@@ -130,6 +134,18 @@ class AssetMarket:
         """The listed time in which it has rows or is expected to."""
         stored = (series.covered for series in self.series.values())
         return RangeArray.of(*self._expected.values(), *stored, *map(bar_ends, self.bars)).without(self.unlisted)
+
+    @property
+    def has_all_early_funding(self) -> bool:
+        """Whether its settlements are stored from its listing on, so that it has paid nothing before the first."""
+        covered = self.series[FUNDING.name].covered if FUNDING.name in self.series else ()
+        return bool(self.listed_ns and covered) and covered[0].start_ns == self.listed_ns
+
+    @property
+    def funded(self) -> Sequence[Range]:
+        """The time whose settlements are all stored."""
+        covered = self.series[FUNDING.name].covered
+        return [Range(0, covered[0].end_ns), *covered[1:]] if self.has_all_early_funding else covered
 
     def first_ns(self, *kinds: Kind) -> int:
         """Return since when one of some kinds is stored; the end of time if none is."""

@@ -44,7 +44,7 @@ def expected_time(series: StoredSeries, changes: Sequence[RecordingChange]) -> R
     recorded = recorded_time(changes)
     fed = [one.ranges for one in series.sources if one.name in (FEED, UNKNOWN)]
     loaded = [
-        [_hull(one.ranges)] if file_of(one.name) else one.ranges
+        [_hull(one.ranges)] if file_of(one.name) else _fetched_time(series, one.ranges)
         for one in series.sources
         if one.ranges and one.name not in (FEED, UNKNOWN)
     ]
@@ -77,6 +77,15 @@ def bridged(ranges: RangeArray, gap_ns: int = _BRIDGED_NS) -> RangeArray:
 def is_inside(ranges: RangeArray, times: npt.NDArray[np.int64]) -> npt.NDArray[np.bool_]:
     """Return which times lie in some ranges, which are ascending and apart."""
     return ranges.starts.searchsorted(times, "right") > ranges.ends.searchsorted(times, "right")
+
+
+def _fetched_time(series: StoredSeries, ranges: Sequence[Range]) -> Sequence[Range]:
+    """A source's ranges also span the time between two fetches, which only the complete time shows."""
+    if len(series.covered) < 2:
+        return ranges
+    whole = _hull(ranges)
+    ends = Range(whole.start_ns, whole.start_ns + 1), Range(whole.end_ns - 1, whole.end_ns)
+    return RangeArray.of(RangeArray.of(series.covered).inside(whole), ends)
 
 
 def _hull(ranges: Sequence[Range]) -> Range:

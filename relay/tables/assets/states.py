@@ -149,21 +149,24 @@ class StateSampler:
 
     def settlements(self, within: Range) -> Settlements | None:
         """Return the settlements that the times of a range need. They have no time of receipt."""
-        if (series := self._market.series.get(FUNDING.name)) is None or self._clock == "receipt":
+        if FUNDING.name not in self._market.series or self._clock == "receipt":
             return None
         wider = Range(max(0, within.start_ns - SETTLEMENT_REACH_NS), within.end_ns)
         pages = list(self._reads.pages(FUNDING, wider, SETTLEMENT_COLUMNS))
         rows = pa.concat_tables(pages) if pages else FUNDING.storage.columns.empty_table()
-        return Settlements(*settlement_arrays(rows), series.covered)
+        return Settlements(*settlement_arrays(rows), self._market.funded)
 
     def bar_closes(self, times: Times) -> Floats:
-        """Return the close of a bar that has just ended. Long periods are read first, because they have fewer rows."""
+        """Return the close of the bar that has ended last, if it has just ended. Of several, the longest is read."""
         closes = unknown_values(len(times))
-        for bars in sorted(self._market.bars, key=lambda one: -one.period_seconds) if self._clock != "receipt" else ():
+        if self._clock == "receipt":
+            return closes
+        stored = sorted(self._market.bars, key=lambda one: -one.period_seconds)
+        all_ends = [_recent_bar_ends(bars, times) for bars in stored]
+        newest = np.max(all_ends, axis=0, initial=0)
+        for bars, ends in zip(stored, all_ends, strict=True):
             period_ns = bars.period_seconds * SECOND_NS
-            ends = times // period_ns * period_ns
-            is_wanted = np.isnan(closes) & (times - ends <= _TRADE_AGE_MAX_NS) & is_inside(bar_ends(bars), ends)
-            places = np.flatnonzero(is_wanted)
+            places = np.flatnonzero(np.isnan(closes) & (ends == newest) & (ends > 0))
             jumps = np.flatnonzero(np.diff(ends[places]) // period_ns > _SKIPPED_BARS_MIN) + 1
             for close in filter(len, np.split(places, jumps)):
                 closes[close] = self._closes(bars, ends[close] - period_ns)
@@ -306,3 +309,10 @@ def _depths(levels: PriceLevels, bounds: Bounds, points: int, *, is_inverse: boo
         else:
             depths.append(levels.amount_to(is_ask, limit) / amount_unit)
     return depths
+
+
+def _recent_bar_ends(bars: StoredSeries, times: Times) -> Times:
+    """Return the end of the last bar before each time; 0 unless it is stored and recent."""
+    period_ns = bars.period_seconds * SECOND_NS
+    ends = times // period_ns * period_ns
+    return np.where((times - ends <= _TRADE_AGE_MAX_NS) & is_inside(bar_ends(bars), ends), ends, 0)

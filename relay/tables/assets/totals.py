@@ -11,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import SettingsError
+from relay.model.kinds.registry import FUNDING
 from relay.model.kinds.storage import STORED_TIME
 from relay.tables.assets.frames import NAMES, listed_names, nullable, time_columns
 from relay.tables.assets.grid import AssetGrid
@@ -78,6 +79,9 @@ def funding_spread_rows(grid: AssetGrid) -> pa.Table:
     """
     is_announced = grid.is_expected("funding_rate")
     is_settled = grid.is_expected("settled_funding_rate") & ~is_announced
+    for index, market in enumerate(grid.plan.markets):
+        if market.has_all_early_funding:
+            is_settled[index] &= grid.times >= market.series[FUNDING.name].span.start_ns
     rates = np.where(is_settled, grid.values["settled_funding_rate"], np.nan)
     rates = np.where(is_announced, grid.values["funding_rate"], rates)
     exchanges = np.unique([market.name.exchange for market in grid.plan.markets], return_inverse=True)[1]
@@ -112,6 +116,9 @@ def funding_paid_rows(grid: AssetGrid) -> pa.Table:
     expected = grid.is_expected("funding_paid")[:, 1:end]
     rows = np.flatnonzero(expected.any(axis=1))
     paid = grid.values["funding_paid"][rows, 1:end]
+    for row, market in enumerate(map(grid.plan.markets.__getitem__, rows)):
+        if market.has_all_early_funding:
+            paid[row, grid.times[1:end] < market.listed_ns] = 0
     is_known = ~np.isnan(paid)
     partial = np.where(is_known.any(axis=1), paid.sum(axis=1, where=is_known), np.nan)
     return pa.table(

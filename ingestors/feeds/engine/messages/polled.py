@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from relay.model.periods import SECOND_NS
+from relay.model.periods import MINUTE_NS, SECOND_NS
 
 __all__ = ["PolledFields"]
 
 _VALID_NS = 180 * SECOND_NS
 """How long polled values stay valid. With many contracts, each poll waits long for the request budget."""
 _VALID_AFTER_FAILURE_NS = 60 * SECOND_NS
+_INTERVAL = "funding_interval_seconds"
+_DOUBTED_NS = _VALID_NS + MINUTE_NS
+"""After this time, the polled interval is newer than a change of the schedule. A poll's answer may be a minute old."""
 
 
 class PolledFields:
@@ -21,6 +24,9 @@ class PolledFields:
         self._values: dict[str, Any] = {}
         self._polled_ns = 0
         self._valid_ns = _VALID_NS
+        self._due_ns = 0
+        self._doubted_seconds = 0
+        self._doubted_until_ns = 0
 
     def on_polled(self, message: Any, now_ns: int) -> None:
         """Remember the fields that a poll has returned."""
@@ -40,3 +46,14 @@ class PolledFields:
         for message in messages:
             for name, value in self._values.items():
                 setattr(message, name, value if is_valid else type(value)())
+            if _INTERVAL in self._values and self._is_interval_doubted(message.funding_time, now_ns):
+                message.funding_interval_seconds = 0
+
+    def _is_interval_doubted(self, due_ns: int, now_ns: int) -> bool:
+        """Return whether the next settlement has moved by another step than the interval, which may be out of date."""
+        seconds = self._values[_INTERVAL]
+        if due_ns and self._due_ns not in (0, due_ns) and abs(due_ns - self._due_ns - seconds * SECOND_NS) > MINUTE_NS:
+            self._doubted_seconds = seconds
+            self._doubted_until_ns = now_ns + _DOUBTED_NS
+        self._due_ns = due_ns or self._due_ns
+        return bool(seconds == self._doubted_seconds and now_ns < self._doubted_until_ns)

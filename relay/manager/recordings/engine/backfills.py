@@ -12,13 +12,17 @@ from relay.manager.fetches.engine.progress import seconds_left, unfetched_ns
 from relay.manager.recordings.engine.holes import HoleState, SeriesHoles
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import RecordedSeries, required_start_ns, series_of, series_of_job
-from relay.model.periods import align_down_ns, align_up_ns
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import MINUTE_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.protocol.recordings import series_added_ns, since_by_series
 from relay.protocol.v1.fetch_pb2 import FetchState
 
 __all__ = ["Backfill", "unfinished_backfills"]
+
+_UNSETTLED_NS = 10 * MINUTE_NS
+"""An exchange may not have published the newest rows of a fetched kind yet. They come with the next update."""
 
 
 @dataclass(slots=True)
@@ -128,6 +132,8 @@ def _backfills_of(entry: RecordingEntry) -> dict[tuple[str, int], Backfill]:
         end_ns = series_added_ns(entry.recording, kind, period)
         if period:
             end_ns = align_down_ns(end_ns, period)
+        elif KINDS[kind].no_feed:
+            end_ns -= _UNSETTLED_NS
         if 0 < since_ns < end_ns:
             backfills[kind, period] = Backfill(entry, kind, period, Range(since_ns, end_ns))
     return backfills

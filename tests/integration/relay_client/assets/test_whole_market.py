@@ -149,6 +149,26 @@ def test_the_sum_ends_before_the_minutes_whose_settlements_are_still_to_be_fetch
     assert stored_until.end_ns - M <= row["until"].timestamp() * S <= stored_until.end_ns
 
 
+def test_the_price_is_the_close_of_the_bar_that_has_ended_last(stored, client):
+    ticker = perpetual("FINE", "BYBIT")
+    stored.load_bars(ticker, steps(0, 3 * H, H), 5)
+    stored.load_bars(ticker, steps(H, 2 * H, M), 6)
+    found = client.across("FINE", **span(H, H + 3 * M), every="1m")
+    assert column(found, "price") == [5, 6, 6]
+
+
+def test_a_new_market_has_paid_nothing_before_its_first_settlement_and_makes_no_spread_null(world, stored, client):
+    new = perpetual("BORN", "BITGET")
+    for exchange in TWO:
+        stored.load_funding(perpetual("BORN", exchange), steps(0, 3 * D, 8 * H), RATES[exchange])
+    stored.load_funding(new, steps(32 * H, 3 * D, 8 * H), 0.001)
+    [covered] = client.inventory(new)[0].covered
+    store_listings(world.tables, [(T0 + 2 * D, {new: {"listed_at": covered.start_ns}})])
+    found = client.across("BORN", **span(9 * H, 2 * D + 1), every="1h")
+    assert set(np.round(column(found.funding_spreads(), "spread"), 6)) == {0.0003, 0.0009}
+    assert found.funding_paid().to_df().loc[new, "paid"] == near(0.003)
+
+
 def test_the_interval_of_a_complete_file_is_the_time_between_its_settlements(stored, client):
     for exchange, hours in (("GATE", 8), ("KUCOIN", 4)):
         stored.load_funding(perpetual("BARE", exchange), steps(0, 3 * D, hours * H), 0.0001, hours=None)

@@ -101,6 +101,28 @@ def test_a_lost_settlement_is_told_from_a_changed_interval(hours, stated, interv
     assert covered == [Range(NOW + first * hour_ns, NOW + last * hour_ns + 1) for first, last in proved]
 
 
+@pytest.mark.parametrize(
+    ("hours", "listed_hour", "intervals", "proved"),
+    [
+        ((3, 4, 8, 9), 0, [0, 1, 4, 1], [(3, 9)]),
+        ((4, 5, 9, 10), 0, [0, 1, 0, 1], [(4, 5), (9, 10)]),
+        ((4, 8, 16, 20), 0, [0, 4, 0, 4], [(4, 8), (16, 20)]),
+        ((8, 16), 3, [8, 8], [(3, 16)]),
+        ((8, 12), 3, [0, 4], [(8, 12)]),
+    ],
+    ids=["one usual interval", "off its grid", "one row less", "a new market", "its first row is missing"],
+)
+def test_an_unusual_time_before_a_settlement_is_covered_only_with_a_reason(hours, listed_hour, intervals, proved):
+    def at(hour):
+        return (NOW // (24 * 3_600 * 10**9) * 24 + hour) * 3_600 * 10**9
+
+    listed = [Settlement(at(hour), Decimal(0)) for hour in hours]
+    listed_ns = listed_hour and at(listed_hour)
+    found, covered = funding_rows_and_coverage(listed, Range(at(0), at(99)), settled_ns=0, listed_ns=listed_ns)
+    assert [one.interval_seconds // 3_600 for one in found] == intervals
+    assert covered == [Range(at(first), at(last) + 1) for first, last in proved]
+
+
 def _stored(released):
     """Return the rows of a log record of 0.3.0."""
     return read_fetched(RawRecord("market-past", 0, 0, T.encode(), encode_record(released))).rows

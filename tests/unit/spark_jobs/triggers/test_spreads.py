@@ -181,7 +181,14 @@ def test_a_basis_crosses_only_between_known_prices(world):
     for second, (mark, index) in enumerate([(100, 100), (99, 0), (99, 100), (100, 100), (None, 100)], 1):
         world.state(A, second, mark_price=mark and str(mark), index_price=str(index))
     world.state(A, 6, mark_price="100", index_price="100").state(A, 7, mark_price="99.8", index_price="100")
-    assert (world.reach(10, A).seconds(), world.values()) == ([7], ["-20"])
+    assert (world.reach(10, A).seconds(), world.values()) == ([3, 7], ["-100", "-20"])
+
+
+def test_a_basis_that_has_crossed_during_a_gap_fires_late(world):
+    world.define(when(A).basis_bps.crosses_above("20")).turn()
+    world.state(A, 1, mark_price="100", index_price="100")
+    world.state(A, 8, mark_price="100.5", index_price="100", after_gap=True).reach(10, A)
+    assert [(event.fired_at, event.is_late) for event in world.fired()] == [(at(8), True)]
 
 
 def test_a_spread_needs_the_feeds_of_all_its_markets_and_names_them():
