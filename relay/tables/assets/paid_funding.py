@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from relay.errors import PeerError
 from relay.model.kinds.registry import FUNDING
-from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
@@ -48,13 +46,13 @@ def rank_by_paid_funding(tables: TableReader, template: AssetQuery, span: Range)
     rows = []
     for plan in plans:
         edges = np.array([span.start_ns - 1, _last_ns(plan.markets, span)])
-        known = (
-            settlements.get(one.ticker) or reads.sampler(one, "exchange").settlements(span) for one in plan.markets
-        )
-        readings = (_mean_rate(one, edges) for one in known)
+        known = {
+            one.ticker: settlements.get(one.ticker) or reads.sampler(one, "exchange").settlements(span)
+            for one in plan.markets
+        }
+        readings = (_mean_rate(one, edges) for one in known.values())
         row = ranking_row(AssetGrid(replace(plan, to_dollars={}), edges[[1, 1]], readings, {}))
-        periods = float(edges[1] - edges[0]) / template.funding_period_ns
-        rows.append(row.append_column("paid_spread", pc.multiply(row["spread"], periods)))
+        rows.append(row.append_column("paid_spread", _paid_spread(row, known, edges)))
     return ranked(rows), []
 
 
@@ -95,4 +93,11 @@ def _with_funded_markets(plan: AssetPlan, span: Range) -> AssetPlan:
 def _mean_rate(settlements: Settlements | None, edges: np.ndarray) -> Readings:
     if settlements is None:
         return {}
-    return {"settled_rate_per_second": np.repeat(settlements.paid(edges) / (np.diff(edges) / SECOND_NS), 2)}
+    return {"settled_rate_per_second": np.full(2, settlements.mean_rate(*edges.tolist()))}
+
+
+def _paid_spread(row: pa.Table, settlements: Mapping[str, Settlements | None], edges: np.ndarray) -> pa.Array:
+    """Return how much more the market with the highest mean has paid than that with the lowest."""
+    pair = [settlements.get(row[name][0].as_py()) for name in ("highest_ticker", "lowest_ticker")]
+    paid = [one.paid(edges)[0] if one and row["spread"][0].is_valid else np.nan for one in pair]
+    return pa.array([paid[0] - paid[1]], pa.float64(), from_pandas=True)

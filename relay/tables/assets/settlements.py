@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from relay.model.kinds.registry import FUNDING
-from relay.model.periods import DAY_NS, HOUR_NS, MINUTE_NS
+from relay.model.periods import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.tables.assets.markets import AssetMarket, Flags, Floats, unknown_values
@@ -68,3 +68,17 @@ class Settlements:
         """Return the sum of the rates after each ascending time, up to and including the next, if all are stored."""
         sums = np.bincount(edges.searchsorted(self._all_times), self._all_rates, len(edges) + 1)[1:-1]
         return np.where(self._proved.end_after(edges[:-1]) > edges[1:], sums, np.nan)
+
+    def mean_rate(self, after_ns: int, until_ns: int) -> float:
+        """Return the rate for a second that was paid in a range. Without a settlement in it, that of the last one.
+
+        The sum is divided by the intervals that it has paid for, which the range's length is only by chance.
+        """
+        own = slice(*self._times.searchsorted([after_ns, until_ns], "right"))
+        if own.start == own.stop:
+            rates, seconds, _ = self.last(np.array([until_ns]))
+            return float(rates[0] / seconds[0])
+        seconds = self._seconds[own]
+        # A market's first stored settlement may have no interval, and has then paid for the time since the start.
+        first = seconds[0] if seconds[0] > 0 else (self._times[own.start] - after_ns) / SECOND_NS
+        return float(self.paid(np.array([after_ns, until_ns]))[0] / (first + seconds[1:].sum()))

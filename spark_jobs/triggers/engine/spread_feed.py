@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from relay.model.kinds.registry import DERIVATIVE
-from relay.model.periods import HOUR_NS, HOUR_SECONDS, MINUTE_NS, SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, HOUR_SECONDS, MINUTE_NS, SECOND_NS
 from relay.model.scaled import stored_number
 from relay.patterns.series import source_tickers, spread_period_ms
 from relay.protocol.v1 import contract_pb2, market_pb2
@@ -23,8 +23,10 @@ _UNITS_MAX = 2**61
 """The saved state holds rates, and their differences, in 64 bits."""
 _HOLD_NS = MINUTE_NS
 """A market that is further behind the fastest counts as missing."""
-_MISSING_MAX_NS = 15 * MINUTE_NS
-"""A market that is missing for longer is left out until it returns, because it may have been delisted."""
+_AWAITED_NS = 15 * MINUTE_NS
+"""After this time, a missing market does not hold the value up, so the others can rise through a level again."""
+_GONE_NS = DAY_NS
+"""A market that is missing for longer counts as delisted."""
 _AGE_MAX_NS = 5 * MINUTE_NS
 """A mute channel looks like a working one, but the mark price of a working one changes more often."""
 _SETTLING_NS = 5 * MINUTE_NS
@@ -49,8 +51,7 @@ class _Market(msgspec.Struct, array_like=True):
         known_ns: the time before which its rates or gaps are known.
         due_ns: the time of its next settlement.
         seen_seconds: the step by which that time last advanced, for an exchange that states no interval.
-        missing_since_ns: 0 if it had a rate in the last evaluated second.
-        is_left_out: it has been missing for so long that the others no longer wait for it.
+        missing_ns: for how long it has had no rate while the others had a spread.
     """
 
     number: int = -1
@@ -58,8 +59,7 @@ class _Market(msgspec.Struct, array_like=True):
     due_ns: int = 0
     seen_seconds: int = 0
     rates: list[_Rate] = msgspec.field(default_factory=list)
-    missing_since_ns: int = 0
-    is_left_out: bool = False
+    missing_ns: int = 0
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat) -> None:
         is_up = heartbeat.feed == DERIVATIVE.name and heartbeat.state == market_pb2.Heartbeat.UP
@@ -104,8 +104,8 @@ class _Market(msgspec.Struct, array_like=True):
 class SpreadFeed(msgspec.Struct, array_like=True):
     """Tracks the widest difference between the funding rates of two exchanges. A value's number is its second.
 
-    While a market is missing, the spread of the others is only a lower bound. It may raise the value, never lower it.
-    Once that market is left out, the value falls to that of the others without crossing a level.
+    While a market is missing, the spread of the others is only a lower bound. So its rise is certain, and its fall
+    crosses no level.
 
     Attributes:
         second: the next second to evaluate; 0 before the first.
@@ -113,8 +113,7 @@ class SpreadFeed(msgspec.Struct, array_like=True):
         value: the last value that the matcher got.
         was_whole: no market was missing in the last evaluated second.
         late: the numbers of the first whole values after recent gaps.
-        peak: the widest spread since the last market went missing.
-        is_restarting: a market has been left out since the last value.
+        peak: the highest value from which the series has fallen without crossing, since a market went missing.
     """
 
     name: str
@@ -125,7 +124,6 @@ class SpreadFeed(msgspec.Struct, array_like=True):
     was_whole: bool = False
     late: list[int] = msgspec.field(default_factory=list)
     peak: int | None = None
-    is_restarting: bool = False
 
     @classmethod
     def new(cls, name: str) -> SpreadFeed:
@@ -141,7 +139,7 @@ class SpreadFeed(msgspec.Struct, array_like=True):
             market.on_state(message, spread_period_ms(self.name))
         held_ns = max(one.known_ns for one in self.markets.values()) - _HOLD_NS
         # A market that sends again is waited for, or one that is always a little slower could never return.
-        awaited = (one for one in self.markets.values() if not one.is_left_out or one.known_ns > held_ns)
+        awaited = (one for one in self.markets.values() if one.missing_ns < _AWAITED_NS or one.known_ns > held_ns)
         reached_ns = max(held_ns, min(one.known_ns for one in awaited))
         if reached_ns <= self.second * SECOND_NS:
             return []
@@ -158,7 +156,11 @@ class SpreadFeed(msgspec.Struct, array_like=True):
         if rates and not self.first_ns:
             self.first_ns = time_ns
         spread = _widest_spread(rates)
-        self._note_missing(rates, time_ns, has_spread=spread is not None)
+        for ticker, market in self.markets.items():
+            if ticker in rates:
+                market.missing_ns = 0
+            elif spread is not None:
+                market.missing_ns += SECOND_NS
         is_whole = len(rates) == len(self.markets)
         if not is_whole:
             matcher.mark_missing(self.name, time_ns, self.second * SECOND_NS - 1)
@@ -169,33 +171,26 @@ class SpreadFeed(msgspec.Struct, array_like=True):
         is_starting = self.value is None and time_ns < self.first_ns + _HOLD_NS
         if spread is None or (is_starting and not is_whole):
             return []
-        amount = RESTART_AMOUNT if self.is_restarting else 0
-        self.value = self._next_value(spread)
+        self.value, is_crossing = self._next_value(spread)
+        amount = 0 if is_crossing else RESTART_AMOUNT
         return matcher.on_tick(TickEvent(self.name, time_ns, second, self.value, _DECIMALS, amount, 0, offset))
 
-    def _note_missing(self, rates: dict[str, int], time_ns: int, *, has_spread: bool) -> None:
-        for ticker, market in self.markets.items():
-            if ticker in rates:
-                market.missing_since_ns = 0
-                market.is_left_out = False
-            elif not market.missing_since_ns:
-                market.missing_since_ns = self.second * SECOND_NS
-                self.peak = None
-            elif not has_spread:
-                # After an outage of the whole platform, each market gets the full time to return.
-                market.missing_since_ns = self.second * SECOND_NS
-            elif not market.is_left_out and time_ns - market.missing_since_ns >= _MISSING_MAX_NS:
-                market.is_left_out = True
-                self.is_restarting = True
-
-    def _next_value(self, spread: int) -> int:
-        self.peak = spread if self.peak is None else max(self.peak, spread)
-        if self.is_restarting:
-            # From their peak, a fall of the other markets themselves still crosses its levels in the next second.
-            self.is_restarting = False
-            return self.peak if self.value is None else min(self.value, self.peak)
-        is_awaiting = any(one.missing_since_ns and not one.is_left_out for one in self.markets.values())
-        return max(self.value, spread) if is_awaiting and self.value is not None else spread
+    def _next_value(self, spread: int) -> tuple[int, bool]:
+        """Return the series' next value, and whether the way to it crosses levels."""
+        missing = [one.missing_ns for one in self.markets.values() if one.missing_ns]
+        if self.value is None:
+            return spread, True
+        if min(missing, default=_GONE_NS) < _AWAITED_NS:
+            return max(self.value, spread), True
+        if min(missing, default=_GONE_NS) < _GONE_NS:
+            self.peak = max(self.peak or 0, self.value)
+            return spread, spread >= self.value
+        peak = self.peak
+        self.peak = None
+        if peak is None or peak <= self.value or missing:
+            return spread, True
+        # All markets are back. A level below the peak has fired already, and a fall from the peak has not.
+        return peak, False
 
     def _next_second_with_rate(self, reached_ns: int) -> int:
         """Skip the time in which no market has a rate, which after an outage is days."""

@@ -169,6 +169,15 @@ def test_a_new_market_has_paid_nothing_before_its_first_settlement_and_makes_no_
     assert found.funding_paid().to_df().loc[new, "paid"] == near(0.003)
 
 
+@pytest.mark.parametrize("hours", [1, 4, 12, 23])
+def test_equal_rates_with_different_intervals_have_no_spread_in_any_range(stored, client, hours):
+    asset = f"SAME{hours}X"
+    stored.load_funding(perpetual(asset, "BINANCE"), steps(-200 * D, -196 * D, 8 * H), 0.0008)
+    stored.load_funding(perpetual(asset, "BYBIT"), steps(-200 * D, -196 * D, H), 0.0001, hours=1)
+    row = client.funding_spreads(**span(-198 * D + (2 - hours) * H, -198 * D + 2 * H)).to_df().loc[asset]
+    assert (row["highest_rate"], row["spread"]) == (near(0.0008), pytest.approx(0, abs=1e-12))
+
+
 def test_the_interval_of_a_complete_file_is_the_time_between_its_settlements(stored, client):
     for exchange, hours in (("GATE", 8), ("KUCOIN", 4)):
         stored.load_funding(perpetual("BARE", exchange), steps(0, 3 * D, hours * H), 0.0001, hours=None)

@@ -10,6 +10,7 @@ from relay.patterns.text import pattern_text
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import contract_pb2, market_pb2
 from relay_client.pattern_builder import when
+from spark_jobs.triggers.engine import spread_feed
 from tests.unit.spark_jobs.triggers.job_world import IDS, JobWorld, at
 
 A, B, C = (f"BTC/USDT:USDT.{exchange}" for exchange in ("BINANCE", "BYBIT", "OKX"))
@@ -124,22 +125,30 @@ def keep_rates(world, start, end, **rates):
     return world.reach(end, A, B)
 
 
-def test_a_delisted_market_neither_fires_an_alert_nor_silences_or_delays_it(world):
+@pytest.fixture
+def without_widest(world):
+    """C has made the spread wide, and has then been missing for a quarter of an hour."""
     world.define(THREE.crosses_above("0.0005")).define(THREE.crosses_below("0.0002"), IDS[1]).turn()
     world.state(A, 1, "0").state(B, 1, "0").state(C, 1, "0").state(C, 3, "0.001").reach(5, A, B, C)
-    keep_rates(world, 10, 1_000, a="0", b="0").start()
-    assert (world.seconds(), world.seconds(IDS[1])) == ([3], [])
-    world.state(B, 1_001, "0.0006").state(B, 1_003, "0").reach(1_005, A, B)
-    assert (world.seconds(), world.seconds(IDS[1])) == ([3, 1_001], [1_003])
-    world.state(C, 1_006, "0.002").turn().reach(1_020, A, B).reach(1_010, C)
-    assert world.seconds() == [3, 1_001, 1_006]
+    return keep_rates(world, 10, 1_000, a="0", b="0").start()
 
 
-def test_a_fall_of_the_other_markets_fires_once_the_missing_one_is_left_out(world):
-    world.define(THREE.crosses_below("0.0002")).turn()
-    world.state(A, 1, "0").state(B, 1, "0.001").state(C, 1, "0").reach(5, A, B, C)
-    assert keep_rates(world, 10, 900, a="0", b="0").seconds() == []
-    assert keep_rates(world, 901, 1_000, a="0", b="0").seconds() == [907]
+def test_the_others_fire_a_rise_again_and_without_delay_but_no_fall(without_widest):
+    world = without_widest.state(B, 1_001, "0.0006").state(B, 1_003, "0").reach(1_005, A, B)
+    assert (world.seconds(), world.seconds(IDS[1])) == ([3, 1_001], [])
+
+
+@pytest.mark.parametrize(("rate", "falls"), [("0.001", []), ("0", [1_007])])
+def test_a_market_that_returns_fires_only_what_has_changed(without_widest, rate, falls):
+    world = without_widest.state(C, 1_006, rate).turn().reach(1_020, A, B).reach(1_010, C)
+    assert (world.seconds(), world.seconds(IDS[1])) == ([3], falls)
+
+
+def test_a_delisted_market_does_not_silence_a_fall_for_ever(without_widest, monkeypatch):
+    monkeypatch.setattr(spread_feed, "_GONE_NS", 1_050 * 10**9)
+    world = keep_rates(without_widest, 1_001, 1_100, a="0", b="0")
+    world.state(B, 1_101, "0.0003").state(B, 1_103, "0").reach(1_105, A, B)
+    assert (world.seconds(), world.seconds(IDS[1])) == ([3], [1_103])
 
 
 def test_an_outage_of_all_markets_leaves_none_out(world):
