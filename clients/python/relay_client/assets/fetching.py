@@ -33,7 +33,8 @@ def fetch_asset(context: ClientContext, query: AssetQuery, times: range, timeout
     """Return once the tables have what the exchanges serve of some times, with the reason for each failure."""
     if not times:
         return []
-    choice = yield from choose_asset(context, query.asset, (BARS, FUNDING.name, OPEN_INTEREST.name), timeout_s)
+    wanted = (BARS, FUNDING.name, OPEN_INTEREST.name)
+    choice = yield from choose_asset(context, query.asset, wanted, timeout_s, since_ns=times.start)
     failures = list(choice.notices)
 
     def attempt(ticker: str, name: str, fetch: Flow[object]) -> Flow[None]:

@@ -12,6 +12,7 @@ from relay.protocol.recordings import checked_recording, since_by_series
 from relay.protocol.v1.market_pb2 import Market, Ticker24h
 from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest, RecordingState
 from relay.protocol.v1.request_pb2 import SymbolReply
+from relay_client.asset_markets import choose_asset
 from relay_client.common.flow import run
 from relay_client.fetches.flows import select_named
 from tests.integration.relay_client.test_commands import relay
@@ -171,6 +172,23 @@ def test_an_asset_removes_markets_that_an_earlier_release_has_added(world, recor
 def test_an_asset_names_the_fetches_of_its_markets(client, recorded):
     listed = [SimpleNamespace(name=name, end=1) for name in ("KPEPE/USDC:USDC.HYPERLIQUID", "PEPE2/USDT.BINANCE")]
     assert run(select_named(client._context, listed, "pepe", timeout_s=None)) == listed[:1]
+
+
+def test_the_past_of_an_asset_includes_the_markets_that_ended_in_it(client, recorded, monkeypatch):
+    ended = {
+        "ETH/USDT:USDT.BYBIT": {"status": "HALTED", "delisted_at": 20 * HOUR_NS},
+        "ETH/USDC:USDC.BYBIT": {"status": "DELISTED", "delisted_at": 5 * HOUR_NS},
+        "ETH/USDT:USDT.GATE": {"status": "HALTED", "valid_from": 20 * HOUR_NS},
+        "ETH/USDC:USDC.GATE": {"status": "HALTED", "valid_from": 5 * HOUR_NS},
+        "ETH/USDT.GATE": {"status": "HALTED", "valid_from": 20 * HOUR_NS},
+    }
+    for ticker, fields in ended.items():
+        monkeypatch.setitem(LISTED, ticker, (0, fields))
+    past = run(choose_asset(client._context, "ETH", ["funding"], None, since_ns=10 * HOUR_NS))
+    assert sorted(past.kinds["ETH"]) == ["ETH/USDT:USDT.BINANCE", "ETH/USDT:USDT.BYBIT"]
+    assert [notice.split()[0] for notice in past.notices] == ["ETH/USDT:USDT.GATE"]
+    now = run(choose_asset(client._context, "ETH", ["funding"], None))
+    assert (list(now.kinds["ETH"]), now.notices) == (["ETH/USDT:USDT.BINANCE"], [])
 
 
 def test_a_long_list_has_a_row_for_each_asset(world, recorded):
