@@ -11,10 +11,10 @@ from tests.support.processes import wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
 PAGES = (
-    "README.md",
-    # Before any book is live: `relay status` fails while one is late, as on a busy machine.
+    # Before any feed is live: `relay status` fails while one is late, as on a busy machine.
     "docs/operations.md",
     "docs/tutorial.md",
+    "README.md",
     "clients/python/README.md",
     "docs/history.md",
     "docs/books.md",

@@ -155,8 +155,7 @@ class AssetMarket:
     def counts_at(self, times: Times) -> Flags:
         """Return when it is a listed market of the asset."""
         # Mostly a recording covers all the times, and uniting the ranges of all kinds can be spared.
-        counts = (np.count_nonzero(is_inside(ranges, times)) for ranges in self._expected.values())
-        if not self.unlisted and len(times) in counts:
+        if not self.unlisted and any(is_inside(ranges, times).all() for ranges in self._expected.values()):
             return np.ones(len(times), np.bool_)
         return is_inside(self.present, times)
 
