@@ -433,8 +433,7 @@ class ConnectionPlan:
         sweep_ns = self._rules.sweep_ns * min(1 + len(self._watches) // _SWEPT_TICKERS, _SWEEP_FACTOR_MAX)
         if not is_behind and now_ns - self._swept_ns >= sweep_ns:
             self._swept_ns = now_ns
-            for ticker, connections in self._due_tickers(now_ns).items():
-                commands += self._check_ticker_deadlines(ticker, connections, now_ns)
+            commands += self._sweep(now_ns)
         return commands
 
     def close(self) -> list[PlanCommand]:
@@ -498,6 +497,16 @@ class ConnectionPlan:
             for tickers in self._splits.groups_by_traffic(connection, now_ns):
                 self._add_successor(connection, tickers, due_ns=now_ns)
         return [*connection.send_due(now_ns), *connection.take_due_ping(now_ns)]
+
+    def _sweep(self, now_ns: int) -> list[PlanCommand]:
+        due = self._due_tickers(now_ns)
+        try:
+            return [one for ticker in due for one in self._check_ticker_deadlines(ticker, due[ticker], now_ns)]
+        except Exception:
+            # Only its check puts a ticker back into the timetable, so the rest would never be checked again.
+            for ticker in due:
+                self._checks.put(ticker)
+            raise
 
     def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
         """Return the tickers of which a deadline may have passed, each with its open connections."""

@@ -9,6 +9,7 @@ import pytest
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.feeds.engine.connections.commands import PlanRules
+from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
 from ingestors.feeds.engine.values import (
     BadMessage,
     BookChange,
@@ -556,6 +557,17 @@ def test_an_attempt_to_connect_that_never_ends_is_given_up_and_reported() -> Non
     assert exchange.closed == [hanging]
     assert len(exchange.opening) == 1
     assert exchange.plan.fault(A0) == "the attempt to connect did not end"
+
+
+def test_a_check_that_raises_leaves_the_other_markets_watched(monkeypatch) -> None:
+    exchange, connection = _connected(0, 1)
+    exchange.say(connection, trades(A0, 7), trades(A1, 7))
+    with monkeypatch.context() as patch:
+        patch.setattr(TickerWatch, "is_stalled", lambda *_: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            exchange.tick(61)
+    exchange.tick(61)
+    assert {ticker for _, ticker in exchange.polls} == {A0, A1}
 
 
 def test_a_poll_that_fails_is_repeated_within_two_minutes() -> None:
