@@ -120,6 +120,11 @@ class CheckResult:
         return union([*self.disputed, *(minute_of(one.time_ns) for one in self.differences)])
 
     @property
+    def doubtful(self) -> list[Range]:
+        """The time that differs, and that in which a lost trade could be the cause."""
+        return union([*self.differing, *(self.shifted.doubtful if self.shifted else ())])
+
+    @property
     def shifts_trades(self) -> bool:
         """Whether the candles count trades in adjacent minutes, and that explains at least half of the time."""
         if self.shifted is None or self.shifted.excesses < _SHIFTS_MIN:
@@ -239,4 +244,5 @@ def _ranges_of(listed: Iterable[Mapping[str, int]]) -> tuple[Range, ...]:
 
 
 def _shifted_trades_of(fields: Mapping[str, Any]) -> ShiftedTrades:
-    return ShiftedTrades(fields["excesses"], _ranges_of(fields["unexplained"]), _ranges_of(fields["short"]))
+    ranges = (_ranges_of(fields.get(name, ())) for name in ("unexplained", "short", "doubtful"))
+    return ShiftedTrades(fields["excesses"], *ranges)

@@ -15,7 +15,7 @@ from relay.model.contracts import is_contract
 from relay.model.evidence import LOSS_NUMBER, SpanSource
 from relay.model.kinds.registry import TICK
 from relay.model.periods import MINUTE_NS, align_down_ns
-from relay.model.ranges import Range, common, intersect, minute_of, subtract_all
+from relay.model.ranges import Range, common, intersect, minute_of, subtract_all, union
 from relay.model.venues import may_have_local_numbers
 from relay.protocol.recordings import CHECK_PERIOD_SECONDS, CHECK_REACH_NS
 from relay.tables.check_results import CheckResult
@@ -35,6 +35,8 @@ _STEP_NS = MINUTE_NS
 """The time whose trades are in memory at once."""
 _MINUTES_KEPT = 60
 """How many of a market's newest minutes with trades show whether its candles usually agree."""
+_UNSHIFTED_MINUTES_MIN = 15
+"""After so many minutes have agreed without a shift, a short candle is a loss even if a shift could explain it."""
 
 
 @dataclass(slots=True)
@@ -46,12 +48,14 @@ class _Market:
         coverage: its candles' coverage at the last comparison.
         has_agreed: by the start of each minute with trades.
         shifts_trades: its candles have been seen to count trades in adjacent minutes. Such minutes count as agreeing.
+        doubtful: the time that may lack trades because of a difference that is no longer compared.
     """
 
     settled_ns: int
     coverage: SeriesCoverage = field(default_factory=SeriesCoverage)
     has_agreed: dict[int, bool] = field(default_factory=dict)
     shifts_trades: bool = False
+    doubtful: Sequence[Range] = ()
 
     @property
     def agreement(self) -> Agreement:
@@ -67,11 +71,13 @@ class _Market:
             self.has_agreed[at] = shifted is not None and not intersect(minute_of(at), shifted.unexplained)
         self.has_agreed = dict(sorted(self.has_agreed.items())[-_MINUTES_KEPT:])
 
-    def short_time(self, result: CheckResult) -> Sequence[Range]:
+    def short_time(self, result: CheckResult, *, may_shift: bool) -> Sequence[Range]:
         """Return the time whose candles have trades that are not stored."""
-        if self.shifts_trades and result.shifted is not None:
+        if not may_shift or result.shifted is None:
+            return short_minutes(result, self.agreement)
+        if self.shifts_trades or self.agreement.agreed < _UNSHIFTED_MINUTES_MIN:
             return result.shifted.short
-        return short_minutes(result, self.agreement)
+        return union([*result.shifted.short, *short_minutes(result, self.agreement)])
 
 
 class RecentTradeCheck:
@@ -101,7 +107,12 @@ class RecentTradeCheck:
                 due[ticker] = coverage
         results = self._compare(tables, due, stopping)
         agreements = self._agreement_by_exchange()
-        return [self._conclude(ticker, due[ticker], results[ticker], agreements) for ticker in results]
+        # A quiet market seldom trades near the end of a minute, so the others show its exchange's rule sooner.
+        shifting = {_exchange_of(ticker) for ticker, market in self._markets.items() if market.shifts_trades}
+        return [
+            self._conclude(ticker, due[ticker], result, agreements, may_shift=_exchange_of(ticker) in shifting)
+            for ticker, result in results.items()
+        ]
 
     def restart(self) -> None:
         """Compare all of the last hours again."""
@@ -145,19 +156,24 @@ class RecentTradeCheck:
         coverage: SeriesCoverage,
         result: CheckResult,
         agreements: Mapping[tuple[str, bool], Agreement],
+        *,
+        may_shift: bool,
     ) -> Finding:
         market = self._markets[ticker]
-        agreeing = subtract_all(common(result.checked, coverage.covered), result.differing)
+        agreeing = subtract_all(common(result.checked, coverage.covered), [*result.doubtful, *market.doubtful])
         lost: list[Range] = []
         if market.agreement.shows_losses(agreements[_exchange_of(ticker)]):
             # The first and the newest minute lack a neighbor, in whose candle the difference might cancel.
             inner = Range(market.settled_ns, coverage.delivered[-1].end_ns - MINUTE_NS)
-            lost = intersect(inner, market.short_time(result))
+            lost = intersect(inner, market.short_time(result, may_shift=may_shift))
         market.coverage = coverage
         if coverage.covered:
             market.settled_ns = max(market.settled_ns, coverage.covered[-1].end_ns - MINUTE_NS)
-        finding = Finding(ticker, TICK.name, agreeing, result.differing, lost)
-        return with_shift_margins(finding) if market.shifts_trades else finding
+        next_start_ns = market.settled_ns - MINUTE_NS
+        doubtful = union([*market.doubtful, *result.doubtful])
+        market.doubtful = [one for one in doubtful if one.start_ns < next_start_ns < one.end_ns]
+        finding = Finding(ticker, TICK.name, agreeing, result.doubtful, lost)
+        return with_shift_margins(finding) if may_shift else finding
 
 
 def _complete_or_short_time(tables: LocalTableReader, asked: Sequence[FeedRange]) -> dict[str, list[Range]]:

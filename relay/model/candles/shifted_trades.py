@@ -6,9 +6,10 @@ the last trades before it, or of the first ones after it. A loss leaves a differ
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal, localcontext
+from functools import cache
 from itertools import accumulate, groupby
 from typing import NamedTuple
 
@@ -20,6 +21,8 @@ __all__ = ["SHIFT_MAX_NS", "EdgeTrades", "ShiftedTrades", "find_shifted_trades"]
 
 SHIFT_MAX_NS = 2 * SECOND_NS
 """How far from its own minute a trade may be counted."""
+_DOUBT_MAX_NS = 5 * MINUTE_NS
+"""More minutes in a row do not agree by chance, even where all trades have the same amount."""
 _FLOAT_DIGITS = 12
 _ZERO = Decimal(0)
 
@@ -42,11 +45,13 @@ class ShiftedTrades:
         excesses: how many minutes have more volume than their candle, and are explained. A loss causes none.
         unexplained: the minutes that still differ.
         short: those of them whose candles have more volume than their trades.
+        doubtful: the minutes whose volume differs, and the time around them from which a loss could cause that.
     """
 
     excesses: int = 0
     unexplained: tuple[Range, ...] = ()
     short: tuple[Range, ...] = ()
+    doubtful: tuple[Range, ...] = ()
 
 
 def find_shifted_trades(
@@ -63,18 +68,20 @@ def find_shifted_trades(
         excesses = {one.start_ns: _excess(one, has_float_volumes) for one in found if one.name == "volume"}
         if not excesses:
             return None
+        cuts_at = cache(lambda at: _possible_carries(edge_trades(at)))
+        doubtful = union(_doubtful_time(at, excesses, cuts_at) for at in excesses)
         explained = 0
         # The outer minutes of a run are left out, because the trades beyond them may not be stored.
         for edges in (starts[1:] for starts in _consecutive_minutes(pairs) if len(starts) > 2):
             own = [excesses.get(at, _ZERO) for at in edges[:-1]]
-            cuts = [_possible_carries(edge_trades(at)) for at in edges]
+            cuts = list(map(cuts_at, edges))
             explained += sum(excess > 0 for excess in own)
             for first, end, is_short in _unexplained_minutes(own, cuts):
                 explained -= sum(excess > 0 for excess in own[first:end])
                 unexplained.append(Range(edges[first], edges[end]))
                 if is_short:
                     short.append(unexplained[-1])
-    return ShiftedTrades(explained, tuple(unexplained), tuple(short))
+    return ShiftedTrades(explained, tuple(unexplained), tuple(short), tuple(doubtful))
 
 
 def _excess(volume: Mismatch, has_float_volumes: bool) -> Decimal:
@@ -92,6 +99,25 @@ def _consecutive_minutes(pairs: Sequence[BarPair]) -> Iterator[list[int]]:
 
 def _possible_carries(trades: EdgeTrades) -> _Carries:
     return {_ZERO, *accumulate(trades.before), *(-volume for volume in accumulate(trades.after))}
+
+
+def _doubtful_time(start_ns: int, excesses: Mapping[int, Decimal], cuts_at: Callable[[int], _Carries]) -> Range:
+    """Return the time in which a lost trade could have made one minute differ.
+
+    A minute with a loss agrees if a shifted trade makes up for it. The difference then shows in the next minute on
+    that side, or further away if the same volume crosses several edges.
+    """
+    end_ns = start_ns + MINUTE_NS
+    at_start = {carry for carry in cuts_at(start_ns) if carry + excesses[start_ns] in cuts_at(end_ns)}
+    at_end = {carry + excesses[start_ns] for carry in at_start}
+    reach = Range(start_ns - _DOUBT_MAX_NS, end_ns + _DOUBT_MAX_NS)
+    while any(at_start) and start_ns > reach.start_ns and start_ns - MINUTE_NS not in excesses:
+        start_ns -= MINUTE_NS
+        at_start &= cuts_at(start_ns)
+    while any(at_end) and end_ns < reach.end_ns and end_ns not in excesses:
+        end_ns += MINUTE_NS
+        at_end &= cuts_at(end_ns)
+    return Range(start_ns - SHIFT_MAX_NS, end_ns + SHIFT_MAX_NS)
 
 
 def _unexplained_minutes(excesses: Sequence[Decimal], cuts: Sequence[_Carries]) -> Iterator[tuple[int, int, bool]]:

@@ -130,8 +130,8 @@ def _shifted_trades(
     has_floats = trades.conventions.has_float_volumes
     if (shifted := find_shifted_trades(pairs, found, trades.edge_trades(), has_float_volumes=has_floats)) is None:
         return None
-    unexplained = tuple(intersect(own, shifted.unexplained))
-    return replace(shifted, unexplained=unexplained, short=tuple(intersect(own, shifted.short)))
+    ranges = (tuple(intersect(own, one)) for one in (shifted.unexplained, shifted.short, shifted.doubtful))
+    return ShiftedTrades(shifted.excesses, *ranges)
 
 
 def _without_block_trades(pairs: Sequence[BarPair], details: TradeDetails) -> list[BarPair]:

@@ -83,7 +83,7 @@ def findings_of(days: Iterable[VerifiedDay]) -> Iterator[Finding]:
         results = [one.original or one for one in day.results if one.witness in _WITNESSES.get(day.kind, ())]
         if not results:
             continue
-        differing = [span for one in results for span in one.differing]
+        differing = [span for one in results for span in one.doubtful]
         agreeing = subtract_all((span for one in results for span in one.checked), differing)
         finding = Finding(day.ticker, day.kind, agreeing, differing)
         candles = day.result_of(CANDLES)

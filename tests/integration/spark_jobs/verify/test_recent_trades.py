@@ -6,9 +6,11 @@ import uuid
 from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 
 from ingestors.feeds.engine.page_records import page_record
 from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC
+from relay.model.candles.shifted_trades import SHIFT_MAX_NS
 from relay.model.grades import Grade
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_NS, MINUTE_NS
@@ -54,6 +56,11 @@ class Recording(World):
     def minutes(self, start, end):
         return Range(self.first_ns + start * MINUTE_NS, self.first_ns + end * MINUTE_NS)
 
+    def around(self, start, end):
+        """Return some minutes, with the time whose trades their candles may count."""
+        own = self.minutes(start, end)
+        return Range(own.start_ns - SHIFT_MAX_NS, own.end_ns + SHIFT_MAX_NS)
+
     def run_until(self, minute):
         while self.now_ns < self.first_ns + minute * MINUTE_NS:
             self.run(0.25, per_step=1)
@@ -71,7 +78,7 @@ class Recording(World):
         self._log_bars_from_trades(now)
         for name, start, end in (("covered", self.covered, settled), ("provisional", settled, now)):
             if start < end:
-                self._log_candles(name, start, end)
+                self.log_candles(name, start, end)
         self.covered = settled
         self.history.turn()
 
@@ -82,14 +89,14 @@ class Recording(World):
         self.checks.poll(self.now_ns, stopping=threading.Event())
         assert self.checks.warnings == []
 
-    def fetch_trades(self, within):
+    def fetch_trades(self, within, *, ticker=TICKER, trades=()):
         """Answer as the exchange's pages do."""
         wider = Range(within.start_ns - S, within.end_ns + S)
-        record = page_record([one for one in self.trades if wider.start_ns <= one.time_ns < wider.end_ns])
-        record.MergeFrom(market_pb2.PastRows(ticker=TICKER, kind="tick", job_id=str(uuid.uuid4()), is_last=True))
+        record = page_record([one for one in trades or self.trades if wider.start_ns <= one.time_ns < wider.end_ns])
+        record.MergeFrom(market_pb2.PastRows(ticker=ticker, kind="tick", job_id=str(uuid.uuid4()), is_last=True))
         record.fetched_at = self.now_ns
         record.spans.add(start=wider.start_ns, end=wider.end_ns)
-        self.lake.log.append(PAST_TOPIC, key=TICKER.encode(), value=encode_record(record))
+        self.lake.log.append(PAST_TOPIC, key=ticker.encode(), value=encode_record(record))
         self.store()
 
     def graded(self, grade, start, end):
@@ -107,18 +114,18 @@ class Recording(World):
             self.lake.log.append(HISTORY_TOPIC, key=TICKER.encode(), value=encode_record(bar))
         self.made = end
 
-    def _log_candles(self, name, start, end):
+    def log_candles(self, name, start, end, *, ticker=TICKER, trades=()):
         span = self.minutes(start, end)
-        batch = market_pb2.OHLCBatch(ticker=TICKER, period_seconds=60, job_id=str(uuid.uuid4()), is_last=True)
+        batch = market_pb2.OHLCBatch(ticker=ticker, period_seconds=60, job_id=str(uuid.uuid4()), is_last=True)
         batch.MergeFrom(market_pb2.OHLCBatch(start_time=span.start_ns, end_time=span.end_ns, is_bracketed=True))
         batch.MergeFrom(market_pb2.OHLCBatch(fetched_at=self.now_ns, settling_seconds=60 * SETTLING_MINUTES))
         getattr(batch, name).extend(to_wire([span]))
         for minute in range(start, end):
             own = self.minutes(minute, minute + 1)
-            counted = (one.time_ns + self.shift_ns for one in self.trades)
+            counted = (one.time_ns + self.shift_ns for one in trades or self.trades)
             volume = sum(own.start_ns <= time_ns < own.end_ns for time_ns in counted) + self.extra(minute)
             batch.rows.add(timestamp=own.start_ns, volume=str(volume), is_final=True, **PRICES)
-        self.lake.log.append(HISTORY_TOPIC, key=TICKER.encode(), value=encode_record(batch))
+        self.lake.log.append(HISTORY_TOPIC, key=ticker.encode(), value=encode_record(batch))
 
 
 @pytest.fixture
@@ -161,7 +168,7 @@ def test_a_loss_that_no_source_fills_stays_missing(world):
     for minute in (10, 15, 20, 25):
         world.check_at(minute)
     assert world.missing() == [world.minutes(7, 8)]
-    assert world.graded(Grade.CHECKED, 0, 15) == subtract(world.minutes(0, 15), [world.minutes(7, 8)])
+    assert world.graded(Grade.CHECKED, 0, 15) == subtract(world.minutes(0, 15), [world.around(7, 8)])
 
 
 def test_pages_that_equal_the_stored_trades_outweigh_the_candle(world):
@@ -197,11 +204,11 @@ def test_a_settled_candle_revokes_the_loss_that_a_provisional_one_has_shown_befo
     ],
 )
 def test_a_convention_of_the_candles_leaves_time_received(world, extra, differing):
-    world.extra = extra
+    world.extra = lambda minute: 3 * extra(minute)
     for minute in (10, 15, 20):
         world.check_at(minute)
         assert world.missing() == []
-    unchecked = [world.minutes(one, one + 1) for one in differing]
+    unchecked = [world.around(one, one + 1) for one in differing]
     assert world.graded(Grade.CHECKED, 0, 10) == subtract(world.minutes(0, 10), unchecked)
 
 
@@ -220,6 +227,42 @@ def test_a_loss_shows_although_the_candles_count_the_last_trades_of_each_minute_
     [missing] = world.missing()
     assert intersect(missing, [world.minutes(7, 8)]) == [world.minutes(7, 8)]
     assert missing.end_ns - missing.start_ns < 2 * MINUTE_NS
+
+
+def trade_before_minute(world, minute, *, is_lost=False):
+    world.run_until(minute - 0.1)
+    world.run((world.minutes(0, minute).end_ns - world.now_ns) / S - 0.5)
+    world.is_mute = is_lost
+    world.run(0.25, per_step=1)
+    world.is_mute = False
+    world.run(3)
+
+
+def test_a_lost_trade_that_the_next_candle_counts_is_not_checked_although_no_shift_is_known(world):
+    world.shift_ns = S
+    trade_before_minute(world, 7, is_lost=True)
+    for minute in (10, 15, 20, 25):
+        world.check_at(minute)
+    assert world.graded(Grade.CHECKED, 0, 15) == subtract(world.minutes(0, 15), [world.around(7, 8)])
+
+
+def test_the_time_after_a_difference_stays_received_once_that_minute_is_no_longer_compared(world):
+    world.extra = lambda minute: -3 * (minute == 7)
+    for minute in (20, 25):
+        world.check_at(minute)
+    assert world.graded(Grade.CHECKED, 0, 15) == subtract(world.minutes(0, 15), [world.around(7, 8)])
+
+
+def test_a_quiet_market_is_judged_by_the_shift_that_another_one_of_its_exchange_shows(world):
+    world.shift_ns = S
+    trade_before_minute(world, 7, is_lost=True)
+    world.run_until(10)
+    times_ns = [world.first_ns + seconds * S for seconds in sorted([119, 299, *range(30, 600, 60)])]
+    busy = [replace(world.trades[0], time_ns=at, exchange_id=str(at)) for at in times_ns]
+    world.fetch_trades(world.minutes(0, 10), ticker="XYZ/USDT.BITGET", trades=busy)
+    world.log_candles("provisional", 0, 10, ticker="XYZ/USDT.BITGET", trades=busy)
+    world.check_at(10)
+    assert (world.missing(), world.lost_in_complete_time()) == ([world.around(7, 8)], [])
 
 
 def test_a_first_minute_without_a_neighbor_is_lost_only_in_a_market_whose_candles_mostly_agree():
@@ -251,7 +294,7 @@ def test_the_daily_verification_gives_the_same_grades(world):
     world.fetch_candles()
     verify_day(world)
     assert world.missing() == [world.minutes(7, 8)]
-    assert world.graded(Grade.CHECKED, 0, 20) == subtract(world.minutes(0, 10), [world.minutes(7, 8)])
+    assert world.graded(Grade.CHECKED, 0, 20) == subtract(world.minutes(0, 10), [world.around(7, 8)])
 
 
 def test_the_verdicts_of_an_earlier_release_give_grades(world, monkeypatch):

@@ -239,6 +239,29 @@ def test_a_minute_in_which_a_shifted_trade_makes_up_for_a_lost_one_is_not_checke
     assert not intersect(Range(lost.time_ns, lost.time_ns + 1), daily_finding(result).agreeing)
 
 
+@pytest.mark.parametrize(
+    ("shift_ms", "lost_s", "shifted_s"),
+    [
+        pytest.param(300, -0.1, [], id="counted in the next minute"),
+        pytest.param(-1_900, 1.5, [], id="counted in the previous minute"),
+        pytest.param(1_000, 20, [59.5], id="made up for"),
+        pytest.param(1_000, -0.1, [59.5, 119.5], id="made up for twice"),
+        pytest.param(-1_000, 20, [0.5, -59.5, -119.5], id="made up for in earlier minutes"),
+    ],
+)
+def test_a_loss_is_not_checked_in_a_market_that_is_too_quiet_to_show_its_shift(shift_ms, lost_s, shifted_s):
+    def fill_at(seconds):
+        return Fill(START_NS + 20 * MINUTE + round(1_000 * seconds) * MS, Decimal(7), Decimal(1), taker_buy=True)
+
+    trades = sorted(map(fill_at, [*range(-1_170, 1_200, 60), *shifted_s]))
+    lost = fill_at(lost_s)
+    result = compared(PLAIN, trades, candles_of(delayed(sorted([*trades, lost]), shift_ms * MS)))
+    agreeing = daily_finding(result).agreeing
+    assert not result.shifts_trades
+    assert not intersect(Range(lost.time_ns, lost.time_ns + 1), agreeing)
+    assert length_ns(agreeing) > 33 * MINUTE
+
+
 def test_a_shift_is_explained_although_the_candles_sum_binary_floats():
     fills, _ = shifted_market(1, 30, 8)
     candles = candles_of(delayed(fills, 30 * MS), has_noise=True)
