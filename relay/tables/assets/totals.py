@@ -116,7 +116,7 @@ def funding_paid_rows(grid: AssetGrid) -> pa.Table:
     expected = grid.is_expected("funding_paid")[:, 1:end]
     rows = np.flatnonzero(expected.any(axis=1))
     paid = grid.values["funding_paid"][rows, 1:end]
-    for row, market in enumerate(grid.plan.markets[index] for index in rows):
+    for row, market in enumerate(grid.plan.markets[index] for index in rows.tolist()):
         if market.has_all_early_funding:
             paid[row, grid.times[1:end] < market.listed_ns] = 0
     is_known = ~np.isnan(paid)
