@@ -332,6 +332,21 @@ def test_a_trade_that_rest_has_given_with_a_cut_time_is_not_numbered_again(is_na
     assert after_calm("bitstamp tick", scenario, is_native=is_native) == 1
 
 
+@pytest.mark.parametrize("is_native", [False, True])
+@pytest.mark.parametrize("name", ["usdm quotes", "okx quotes", "bybit quotes", "bitget quote", "gate quote"])
+def test_a_quote_whose_time_steps_back_gets_the_time_of_the_one_before(name, is_native):
+    async def scenario(exchange, ingestor):
+        rows = len(data_of(ingestor.logged))
+        for late_ms in (0, 100, 0):
+            exchange.late_ns = late_ms * MS
+            await exchange.step()
+        ingestor.heartbeat()
+        return [row.timestamp for row in data_of(ingestor.logged)[rows:]][-3:]
+
+    before, stepped_back, after = after_calm(name, scenario, is_native=is_native)
+    assert before == stepped_back < after
+
+
 def test_an_update_that_misses_krakens_checksum_ends_the_book_and_is_not_published():
     async def scenario(exchange, ingestor):
         assert ingestor.counters.get("live.book.native") > 30

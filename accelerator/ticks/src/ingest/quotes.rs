@@ -175,7 +175,9 @@ impl QuoteLane {
         if quote.time_ns.is_none() && self.outlet.is_withheld && is_numbered && !read.is_prompt {
             return false;
         }
-        if is_numbered && (self.next.number == 0 || time_ns < self.next.newest_ns - STEP_NS) {
+        // Python raises an exchange's time that steps back.
+        let step_ns = if quote.time_ns.is_some() { 0 } else { STEP_NS };
+        if is_numbered && (self.next.number == 0 || time_ns < self.next.newest_ns - step_ns) {
             return false;
         }
         self.outlet.admits_state(read, quote.time_ns) && self.follows(quote, time_ns, read)

@@ -75,11 +75,12 @@ class Numbering:
                 # The local clock was set back, so the message has no usable time.
                 self._late.append(message)
         else:
-            if is_continued and not is_dated(message) and message.timestamp < self.newest_ns:
-                # The message arrived on a faster connection than the previous one. Raise its time, because readers sort
-                # by time.
+            if is_continued and message.timestamp < self.newest_ns:
+                # The exchange's time has stepped back, or the message arrived on a faster connection than the previous
+                # one. Raise its time, because readers sort by time.
+                if not is_dated(message):
+                    message.received_at = self.newest_ns
                 message.timestamp = self.newest_ns
-                message.received_at = self.newest_ns
             self._queue_for_storage(message)
 
     def number_late_state(self, state: Any) -> None:
