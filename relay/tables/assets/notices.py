@@ -25,6 +25,7 @@ _DOMINANCE_FACTOR = 20
 """The limit for a market whose size is the same as that of all contracts of its exchange."""
 _MOVE_MIN = 0.002
 """A smaller move may be less than another market's price increment."""
+_NO_INTEREST = "its own was neither recorded nor fetched then, and not every exchange serves that of the past"
 _STALE_ROWS = 30
 """A silence is doubted once the market usually has so many rows in that time."""
 
@@ -39,7 +40,7 @@ def plan_notices(plan: AssetPlan) -> list[str]:
     return notices
 
 
-def grid_notices(grid: AssetGrid) -> list[str]:
+def grid_notices(grid: AssetGrid, *, only_quotes: bool = False) -> list[str]:
     """Return the plan's notices, and those of each market. Ordinary missing time is only in the rows."""
     notices = plan_notices(grid.plan)
     is_quoted = grid.is_expected("mid")[:, 1:]
@@ -52,11 +53,24 @@ def grid_notices(grid: AssetGrid) -> list[str]:
         if is_quoted[index].any() and np.isnan(grid.values["mid"][index]).all():
             texts.append(f"has no quote at any of these times, by the clock {grid.plan.query.clock!r}")
         uncounted = grid.times[1:][lacks_interest[index]]
-        if len(uncounted):
+        if len(uncounted) and not only_quotes:
             within = f"from {format_ns(int(uncounted[0]))} to {format_ns(int(uncounted[-1]))}"
-            texts.append(f"is not in the total of open interest {within}: its own is neither recorded nor fetched")
+            texts.append(f"is not in the total of open interest {within}: {_NO_INTEREST}")
         notices += [f"{market.ticker} {text}" for text in texts]
-    return [*notices, *name_notices(grid), *value_notices(grid).values()]
+    return [*notices, *_unpriced_interest(grid), *name_notices(grid), *value_notices(grid).values()]
+
+
+def _unpriced_interest(grid: AssetGrid) -> list[str]:
+    """An inverse contract's open interest is a value, which only a price converts to coins."""
+    values = grid.values
+    is_unpriced = grid.counts & np.isnan(values["open_interest"]) & ~np.isnan(values["open_interest_value"])
+    tickers = [ticker for ticker, own in zip(grid.tickers, is_unpriced[:, 1:], strict=True) if own.any()]
+    if not tickers:
+        return []
+    return [
+        f"the open interest of {', '.join(tickers)} is null at times without a price; a back-fill has prices only by "
+        "the hour, so choose an interval of 1h, or fetch the range"
+    ]
 
 
 def name_notices(grid: AssetGrid) -> list[str]:

@@ -101,7 +101,7 @@ def plan_asset(tables: TableReader, query: AssetQuery, span: Range) -> AssetPlan
     plan = _plan(query, stored, tickers, listings, converters, span.end_ns)
     if not plan.markets:
         raise PeerError(
-            f"expected a market of {asset} that is stored before the range's end, found none; "
+            f"expected a market of {asset} that is stored by that time, found none; "
             f"{_advice_without_markets(query, stored, listings)}",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )

@@ -11,14 +11,14 @@ from relay.errors import SettingsError
 from relay.model.periods import MINUTE_NS, SECOND_NS, format_period
 from relay.model.ranges import Range
 from relay.model.time_arguments import parse_interval_ns
-from relay.model.times import TimeUnit, format_ns
+from relay.model.times import TimeUnit
 from relay.tables.assets.query import AssetQuery
 from relay_client.assets.fetching import fetch_asset
 from relay_client.assets.results import AssetSamples, AssetSummary, AssetWarning
 from relay_client.common.arguments import flag
 from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow
-from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
+from relay_client.common.times import SpanLike, TimeLike, from_ns, parse_range, parse_time_ns
 from relay_client.connection.context import ClientContext
 from relay_client.market_flows import has_simulated_rows
 
@@ -95,7 +95,7 @@ def read_asset(
     def read(tables: Tables) -> tuple[AssetGrid, list[str]]:
         plan = plan_asset(tables, query, Range(min(times.start, times.stop), times.stop))
         grid = sample_asset(AssetReads(tables), plan, times, only_quotes=only_quotes, rows_max=rows_max)
-        return grid, grid_notices(grid)
+        return grid, grid_notices(grid, only_quotes=only_quotes)
 
     context.session.check_usable()
     failures = (yield from fetch_asset(context, query, times, timeout_s)) if flag("fetch", fetch) else []
@@ -140,7 +140,7 @@ def read_funding_spreads(
     is_simulated = yield from _is_any_simulated(context, rows["highest_ticker"].drop_null().to_pylist(), timeout_s)
     title = f"funding spreads for {format_period(template.funding_period_ns // SECOND_NS)}"
     if isinstance(when, Range):
-        title = f"mean {title} since {format_ns(when.start_ns // SECOND_NS * SECOND_NS)}"
+        title = f"mean {title} from {from_ns(when.start_ns):%Y-%m-%d %H:%M:%S}"
     return AssetSummary(title, _first_notices(notices), is_simulated, rows, "asset")
 
 

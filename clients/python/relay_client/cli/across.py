@@ -57,7 +57,7 @@ def command(
     relay across
     relay across --last 30d
     relay across PEPE
-    relay across BTC --last 30d --total open_interest --output interest.csv
+    relay across BTC --last 30d --every 1h --total open_interest --output interest.csv
 
     \b
     Exit codes: 0 done, 2 wrong arguments, 3 nothing is stored, 4 try again.

@@ -45,7 +45,8 @@ def print_newest(found: AssetSamples | AssetSummary, funding_period: str) -> Non
     names = [name for name in columns if name in missing or newest[name].null_count < len(newest)]
     if len(times) == 1 and "time" in names:
         names.remove("time")
-    title = f"{found.asset if isinstance(found, AssetSamples) else found.title} at {_time(shown[-1]['time'])} UTC"
+    name = found.asset if isinstance(found, AssetSamples) else found.title
+    title = f"{name} {'until' if 'paid_spread' in columns else 'at'} {_time(shown[-1]['time'])} UTC"
     headings = [Column(columns[name][0], justify="left" if columns[name][1] is str else "right") for name in names]
     cells = [[_cell(row, name, columns[name][1]) for name in names] for row in shown]
     if any(map(_marks, shown)):
@@ -84,7 +85,7 @@ def _columns(names: list[str], period: str) -> dict[str, tuple[str, Callable[[An
             "highest_ticker": ("at", str),
             "lowest_rate": ("lowest", _percent),
             "lowest_ticker": ("at", str),
-            **({"paid_spread": ("paid in all", _percent)} if "paid_spread" in names else {}),
+            **({"paid_spread": ("paid spread", _percent)} if "paid_spread" in names else {}),
             "markets": ("markets", _number),
         }
     if "total" in names:

@@ -13,6 +13,7 @@ import click
 from relay.access.redaction import escape_control_codes
 from relay.errors import PeerError, RelayError
 from relay.model.assets import is_asset_name
+from relay.model.contracts import matches_market
 from relay_client.assets.recording import TOP_KINDS, choose_top
 from relay_client.cli import record_list
 from relay_client.cli.options import connection_options, note_simulation, open_client
@@ -211,10 +212,24 @@ def remove(tickers: Sequence[str], timeout: int | None, *, top: int | None, **op
             if run(send_removal(context, name, timeout)):
                 stopped.add(name)
                 click.echo(f"stopped recording {name}")
+        _name_watching_triggers(client, stopped)
     if unknown := [name for name in tickers if stopped.isdisjoint(named[name])]:
         raise PeerError(f"no recording is named {', '.join(unknown)}; `relay record list` shows the names")
     if not stopped:
         raise PeerError(f"none of the {top} largest assets is recorded; `relay record list` shows what is")
+
+
+def _name_watching_triggers(client: Client, names: set[str]) -> None:
+    """A trigger keeps its markets' feeds running, so their rows would still be stored, also after a deletion."""
+    # The removal has succeeded, also if this user may not list triggers.
+    with suppress(RelayError):
+        for trigger in client.triggers.list(timeout=_LIST_S) if names else ():
+            if watched := [one for one in trigger.tickers if any(matches_market(one, name) for name in names)]:
+                click.echo(
+                    f"warning: a trigger watches {', '.join(watched)}, so rows are still stored; "
+                    f"`relay triggers cancel {trigger.trigger_id}` ends that",
+                    err=True,
+                )
 
 
 def _check_names(tickers: Sequence[str], top: int | None) -> None:

@@ -61,6 +61,8 @@ def add(markets: tuple[str, ...], timeout: int | None, *, as_json: bool, **optio
     below = options.pop("below")
     if (above is None) == (below is None):
         raise click.UsageError("expected either --above or --below, got both or neither; add an alert for each level")
+    if "%" in (above or below or ""):
+        raise click.UsageError(f"expected a plain number as the level, got {above or below}; 0.05 % is 0.0005")
     pattern = crossing(subject, "below", below) if above is None else crossing(subject, "above", above)
     cooldown = options.pop("cooldown")
     is_one_shot = options.pop("one_shot")

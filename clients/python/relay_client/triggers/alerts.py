@@ -37,8 +37,8 @@ __all__ = [
 WATCHED = ("price", *SERIES_NAMES)
 """What an alert can watch."""
 NO_NOTIFIER = (
-    "the platform runs no notifier, so firings are only stored as events; to get them in a chat or by mail, "
-    "set RELAY_UP_NOTIFY_URLS or run `relay notify`"
+    "the platform runs no notifier; unless you run `relay notify` yourself, firings are only stored as events. "
+    "To get them in a chat or by mail, set RELAY_UP_NOTIFY_URLS"
 )
 _RECENT_NS = 5 * MINUTE_NS
 """The tables learn of a recording only after a while, so one that they had within this time counts."""

@@ -10,6 +10,7 @@ from relay.errors import PeerError
 from relay.manager.triggers.engine import TriggerRegistry, TriggerRules
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.v1 import market_pb2, request_pb2
+from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingState
 from relay_client import AssetWarning, NotifierWarning, n_of, when
 from tests.integration.relay_client.test_commands import relay
 from tests.integration.relay_client.test_triggers import Desk
@@ -78,10 +79,23 @@ def test_the_command_adds_an_alert_that_notifies(world):
     assert "runs no notifier" in done.stderr
 
 
+def test_the_removal_of_a_recording_names_the_trigger_that_keeps_its_feed(world, client, monkeypatch):
+    def recordings(request):
+        state = RecordingState(recording=Recording(name="LONE/USDT:USDT.BYBIT", kinds=["derivative"]))
+        return RecordingReply(action=request.action, states=[state])
+
+    monkeypatch.setattr(world.manager, "recordings", recordings)
+    trigger = client.triggers.register(when("LONE/USDT:USDT.BYBIT").basis_bps.crosses("20"), listen=False)
+    done = relay(world, "record", "remove", "LONE/USDT:USDT.BYBIT")
+    [warning] = done.stderr.splitlines()
+    assert (done.returncode, f"`relay triggers cancel {trigger.trigger_id}`" in warning) == (0, True)
+
+
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
         ([MARKETS[0]], "either --above or --below"),
+        ([MARKETS[0], "--above", "0.05%"], "0.05 % is 0.0005"),
         ([*MARKETS, "--above", "1"], "expected one market for price, got 2"),
         ([MARKETS[0], "--above", "1", "--funding-period", "1d"], "only for funding_spread"),
     ],

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from relay.manager.triggers.engine import TriggerRegistry, TriggerRules
 from relay.model.periods import HOUR_NS
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import checked_recording, since_by_series
@@ -61,7 +62,11 @@ def recorded(world, monkeypatch):
             entries.pop(names[0], None)
         return RecordingReply(action=request.action, states=states)
 
-    for answer in (symbols, statistics, recordings):
+    def triggers(request):
+        [sent] = TriggerRegistry(TriggerRules(), exchanges=set()).handle(request, (), now_ns=time.time_ns())
+        return sent.message
+
+    for answer in (symbols, statistics, recordings, triggers):
         monkeypatch.setattr(world.manager, answer.__name__, answer)
     return entries
 

@@ -297,6 +297,17 @@ def test_a_contract_whose_open_interest_does_not_reach_back_as_far_as_its_prices
     assert notice.startswith(f"{late} is not in the total of open interest from 2025-09-01T01:00:00Z to 2025-09-01T03")
 
 
+def test_an_open_interest_that_lacks_a_price_between_hourly_bars_is_explained(stored, client):
+    inverse = "HOURS/USD:HOURS.BYBIT"
+    stored.load_bars(inverse, steps(0, 5 * H, H), 4)
+    stored.load(inverse, "interest.csv", {"time": steps(0, 5 * H, 5 * M) // 10**6, "open_interest": 1_000})
+    by_hour = client.across("HOURS", **span(H, 4 * H), every="1h")
+    # Bybit counts both sides of each contract.
+    assert (column(by_hour, "open_interest"), by_hour.notices) == ([1_000 / 2 / 4] * 3, ())
+    [notice] = client.across("HOURS", **span(H, 4 * H), every="30m").notices
+    assert notice.startswith(f"the open interest of {inverse} is null at times without a price")
+
+
 def test_reads_skip_the_time_between_an_old_import_and_a_recording(stored, client):
     stored.load_bars("GAP/USDT.BINANCE", steps(-900 * D, -900 * D + 9 * M, M), 3)
     stored.store(quotes("GAP/USDT.BINANCE", steps(0, 10 * M), 3.0))
