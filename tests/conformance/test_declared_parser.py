@@ -146,7 +146,7 @@ class Parsers:
         return ticks
 
     def _quotes(self, _event, data, positions):
-        self.lanes.open_quotes(self.symbol, TICKER, DECIMALS, "", 1, TERMS, (1, None, None, 0, ANY_LEAD))
+        self.lanes.open_quotes(self.symbol, TICKER, DECIMALS, "", 1, TERMS, (1, None, None, 0, ANY_LEAD, None))
         if not self._takes(data, positions):
             return None
         quote = Quote.FromString(self.lanes.drain_quotes(self.symbol)[2])
