@@ -20,6 +20,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from benchmarks.feeds.book_exchange import RECORDING, Levels, book_cycle
@@ -97,7 +98,15 @@ def _in_bursts(events: list[_Event], markets: int) -> list[_Placed]:
     last_quotes = {int(at_s / _BURST_S): fields for at_s, kind, fields in events if kind == "quote"}
     for fields in last_quotes.values():
         fields.update(BEST)
-    return [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
+    placed = [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
+    return sorted([*placed, *_lacking_deltas(placed)], key=itemgetter(2))
+
+
+def _lacking_deltas(placed: list[_Placed]) -> list[_Placed]:
+    """Return a delta for each market whose bursts have none. A silent book of a market that trades counts as mute."""
+    with_deltas = {market for kind, market, _, _ in placed if kind == "book"}
+    last_s = {market: at_s for _, market, at_s, _ in placed if market not in with_deltas}
+    return [("book", market, at_s, {}) for market, at_s in last_s.items()]
 
 
 def _spread(events: list[_Event], markets: int, rate: int) -> Iterator[_Placed]:
