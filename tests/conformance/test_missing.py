@@ -104,7 +104,14 @@ class Case:
 def book_case(name, runs, holes, **more):
     ticker = f"{name}/USD.KRAKEN"
     rows = table_of([body for first, last, faults in runs for body in book_run(ticker, first, last, **faults)])
-    return Case(ticker, BOOK, rows, [Range(at(last) + 1, at(first)) for last, first in holes], **more)
+    # Lost updates may have had the timestamp of the last good one.
+    after_losses = [
+        max(set(range(first, last + 1)).difference(faults.get("quiet", ())))
+        for first, last, faults in runs
+        if faults.get("end") == LOSS["end"]
+    ]
+    missing = [Range(at(last) + (last not in after_losses), at(first)) for last, first in holes]
+    return Case(ticker, BOOK, rows, missing, **more)
 
 
 LOSS = {"quiet": range(11, 21), "end": "updates are missing"}

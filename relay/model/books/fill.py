@@ -27,10 +27,14 @@ def in_memory_page_reader(rows: pa.Table) -> ReadPage:
     return read
 
 
-def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
+def runs_within(read: ReadPage, hole: Range, *, follows_rows: bool = False) -> Iterator[pa.Table]:
     """Yield the runs of rows that fill parts of a hole and that a read accepts. The caller must renumber them.
 
     Each begins with a whole book. One that is cut short ends with an empty delta at its last known moment.
+
+    Args:
+        follows_rows: some updates of the hole's first timestamp are stored. The first whole book then includes all
+            updates of that timestamp, so that none is stored twice.
     """
     cursor = BookCursor()
     run: list[pa.Table] = []
@@ -40,8 +44,8 @@ def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
             yield _with_closing_delta(run, until_ns)
             run = []
         until_ns = min(stretch.until_ns, hole.end_ns - 1)
-        start = stretch.index_at(hole.start_ns)
-        end = stretch.index_at(hole.end_ns)
+        start = stretch.index_at(hole.start_ns + follows_rows)
+        end = stretch.index_at(until_ns + 1)
         if not run:
             cursor.play(stretch.page, stretch.start, start)
             if stretch.until_ns < hole.start_ns:

@@ -1,7 +1,8 @@
 """Rebuilds books from rows of ``market.books``, a page at a time. It reads through a function, and does no I/O.
 
 A book is known from a run's first whole book up to and including its last row. Where runs overlap, the newer is used.
-The book is unknown while it stays crossed, and in time without updates if a later row shows that some were lost.
+The book is unknown while it stays crossed. If a row shows that updates were lost, it is unknown from the timestamp of
+the last update on, because the lost ones may have shared it.
 """
 
 from __future__ import annotations
@@ -78,10 +79,12 @@ class BookPage:
     """Rows in the order of their numbers.
 
     Attributes:
+        before_losses: see :class:`~relay.model.books.withdrawals.KeptRows`.
         starts: the indexes at which a whole book begins.
     """
 
-    def __init__(self, rows: pa.Table) -> None:
+    def __init__(self, rows: pa.Table, before_losses: frozenset[int] = frozenset()) -> None:
+        self.before_losses = before_losses
         self.rows = sort_by_number(rows).combine_chunks()
         self.numbers, self.times, self.more = (self.rows[name].to_numpy() for name in ("number", "time_ns", "more"))
         self.starts = whole_book_start_indexes(self.rows)
@@ -109,6 +112,7 @@ class Stretch:
 
     Attributes:
         is_continued: the rows continue the previous stretch without a hole. Otherwise the first row is a whole book.
+        until_ns: lies just before the last row if updates were lost after it.
     """
 
     page: BookPage
@@ -260,7 +264,7 @@ def read_stretch_pages(read: ReadPage, span: Range) -> Iterator[tuple[list[Stret
     held: list[pa.Table] = []
     next_number = None
     newest_ns = 0
-    withdrawals = WithdrawnRowFilter(read)
+    withdrawals = WithdrawnRowFilter(read, span.end_ns)
     crossings = _CrossedBookFilter()
     for limit_ns in limits_ns:
         while start_ns < limit_ns and newest_ns < span.end_ns - 1:
@@ -270,8 +274,8 @@ def read_stretch_pages(read: ReadPage, span: Range) -> Iterator[tuple[list[Stret
                 # Defer this page, because only the next rows show which of two overlapping runs continues.
                 held.append(rows)
                 continue
-            rows = withdrawals.without_withdrawn(rows, start_ns) if len(rows) else rows
-            stretches = _disjoint_stretches(BookPage(rows), next_number) if len(rows) else []
+            rows, before_losses = withdrawals.without_withdrawn(rows, start_ns) if len(rows) else (rows, frozenset())
+            stretches = _disjoint_stretches(BookPage(rows, before_losses), next_number) if len(rows) else []
             if stretches:
                 next_number = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
                 newest_ns = stretches[-1].until_ns
@@ -455,4 +459,9 @@ def _build_stretch(page: BookPage, start: int, end: int, next_number: int | None
         start = int(later[0]) if len(later) else end
     while end > start and (page.more[end - 1] or page.value("kind", end - 1) == "INVALID"):
         end -= 1
-    return Stretch(page, start, end, bool(is_continued), int(page.times[end - 1])) if start < end else None
+    if start >= end:
+        return None
+    until_ns = int(page.times[end - 1])
+    if int(page.numbers[end - 1]) in page.before_losses:
+        until_ns -= 1
+    return Stretch(page, start, end, bool(is_continued), until_ns)

@@ -42,7 +42,8 @@ T = TypeVar("T")
 WITHDRAWN = "|withdrawn"
 """Key suffix for the time between a run's last update and the row that ends the run because updates were lost.
 
-That row is also listed as an uncertain range, for readers of older releases.
+The last update's own timestamp is unknown too. Readers add it, so that this also holds in the files of older releases.
+The row that ends the run is also listed as an uncertain range, for readers of older releases.
 """
 WHOLE = "|whole"
 """Key suffix for the row numbers (not times) of whole books that begin a run, if that cannot be inferred from their
@@ -115,10 +116,9 @@ def find_uncertain_ranges(rows: pa.Table) -> dict[str, list[Range]]:
         found[names[codes[index]] + MAYBE_OUTSIDE].append(span)
     found.update({ticker: union(uncertain_ranges) for ticker, uncertain_ranges in found.items()})
     for index, withdrawn in losses.items():
-        if withdrawn:
-            # This range is not merged with the others, so that `without_withdrawn_duplicates` can remove it again.
-            found[names[codes[index]]].append(_uncertain_range(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
-            found[names[codes[index]] + WITHDRAWN].append(withdrawn)
+        # This range is not merged with the others, so that `without_withdrawn_duplicates` can remove it again.
+        found[names[codes[index]]].append(_uncertain_range(int(times[index]), int(times[index])))
+        found[names[codes[index]] + WITHDRAWN].append(withdrawn)
     is_unexpected = np.append(True, ~is_linked) & ~may_begin_run(numbers, times)
     for index in wholes[is_unexpected[wholes]].tolist():
         found[names[codes[index]] + WHOLE].append(Range(int(numbers[index]), int(numbers[index]) + 1))
@@ -132,9 +132,10 @@ def without_withdrawn_duplicates(noted: Mapping[str, Sequence[T]]) -> Iterator[t
 
 
 def _time_invalidated_by_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
-    """Return, by row index, the time that each report of lost updates invalidates; it is often empty.
+    """Return, by row index, the time after the last update that each report of lost updates invalidates.
 
-    Only rows that end a run whose last update is in this file are included.
+    A range is at least a nanosecond long, because an empty one would not be noted. Only rows that end a run whose
+    last update is in this file are included.
     """
     is_end = pc.equal(rows["kind"], "INVALID").to_numpy()
     if not is_end.any():
@@ -149,7 +150,7 @@ def _time_invalidated_by_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
     is_settled = is_end[ends] & is_last[ends] & is_finished[updates] & (runs[updates] == runs[ends])
     is_settled &= times[ends] >= times[updates]
     return {
-        end: Range(int(times[update]) + 1, int(times[end]) + 1)
+        end: Range(int(times[update]) + 1, int(max(times[end], times[update] + 1)) + 1)
         for update, end in zip(updates[is_settled].tolist(), ends[is_settled].tolist(), strict=True)
         if shows_loss(rows["reason"][end].as_py() or "")
     }

@@ -39,7 +39,7 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
             start = stretch.index_at(span.start_ns)
             if not has_begun:
                 cursor.play(stretch.page, stretch.start, start)
-                has_begun = stretch.until_ns >= span.start_ns
+                has_begun = stretch.until_ns >= span.start_ns or start < stretch.end
                 if has_begun and (start > stretch.start or stretch.is_continued):
                     tables.append(snapshot_row(cursor, span.start_ns))
             rows, limits = _with_limits(stretch, limits)

@@ -7,7 +7,7 @@ releases wrote.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -17,7 +17,15 @@ from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.model.books.validity import STEP_NS, shows_loss
 from relay.model.ranges import Range
 
-__all__ = ["ReadPage", "WithdrawnRowFilter", "has_clamped_time", "is_update", "read_nonempty_pages", "sort_by_number"]
+__all__ = [
+    "KeptRows",
+    "ReadPage",
+    "WithdrawnRowFilter",
+    "has_clamped_time",
+    "is_update",
+    "read_nonempty_pages",
+    "sort_by_number",
+]
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
 """A function that reads a range's first page, by time and number. It returns the rows and the page's end time."""
@@ -45,18 +53,33 @@ def is_update(rows: pa.Table) -> Any:
     return _is_kind(rows, "SNAPSHOT") | (_is_kind(rows, "DELTA") & (sizes > 0))
 
 
+class KeptRows(NamedTuple):
+    """The rows of a page that are not withdrawn.
+
+    Attributes:
+        before_losses: the numbers of the updates after which others were lost. Those may have had the same timestamp.
+    """
+
+    rows: pa.Table
+    before_losses: frozenset[int]
+
+
 class WithdrawnRowFilter:
     """Removes the rows that a later row disproves from the consecutive pages of one read.
 
     Quiet rows (checkpoints and empty deltas) are removed if the next other row of their run shows that updates were
     lost, however much later that row is.
+
+    Args:
+        wanted_end_ns: the end of the read's range. No page is read only to judge an update from then on.
     """
 
-    def __init__(self, read: ReadPage) -> None:
+    def __init__(self, read: ReadPage, wanted_end_ns: int) -> None:
         self._read = read
+        self._wanted_end_ns = wanted_end_ns
         self._lookahead_cache: list[tuple[range, bool]] = []
 
-    def without_withdrawn(self, rows: pa.Table, end_ns: int) -> pa.Table:
+    def without_withdrawn(self, rows: pa.Table, end_ns: int) -> KeptRows:
         """Return a page's rows without the withdrawn ones. ``end_ns`` is the time that the page reaches."""
         page = _ClassifiedPage(rows)
         is_withdrawn = page.is_fault & ~_is_kind(page.rows, "INVALID")
@@ -65,10 +88,19 @@ class WithdrawnRowFilter:
                 is_withdrawn[start:end] = page.is_fault[end]
             else:
                 is_withdrawn[start:end] = self._ends_in_fault(page, end - 1, end_ns)
-        return page.rows.filter(~is_withdrawn) if is_withdrawn.any() else page.rows
+        rows = page.rows.filter(~is_withdrawn) if is_withdrawn.any() else page.rows
+        return KeptRows(rows, self._updates_before_losses(page, page.is_fault | is_withdrawn, end_ns))
+
+    def _updates_before_losses(self, page: _ClassifiedPage, is_refuted: Any, end_ns: int) -> frozenset[int]:
+        is_kept_update = page.is_update & ~is_refuted
+        is_before_loss = is_kept_update & np.append(page.is_linked & is_refuted[1:], False)
+        is_undecided = is_kept_update & np.append(~page.is_linked, True) & (page.times < self._wanted_end_ns)
+        for index in np.flatnonzero(is_undecided).tolist():
+            is_before_loss[index] = self._ends_in_fault(page, index, end_ns)
+        return frozenset(page.numbers[is_before_loss].tolist())
 
     def _ends_in_fault(self, page: _ClassifiedPage, index: int, start_ns: int) -> bool:
-        """Read beyond the page; return whether its last quiet rows are followed by a row that shows lost updates."""
+        """Read beyond the page; return whether a row that shows lost updates follows a row, after only quiet ones."""
         first = last = int(page.numbers[index])
         for numbers, is_fault in self._lookahead_cache:
             if first in numbers:
@@ -99,6 +131,7 @@ class _ClassifiedPage:
     """A page's rows in the order of their numbers, with flags for rows that change nothing or show lost updates.
 
     Attributes:
+        is_linked: for each row but the last, whether the next one continues its run.
         is_fault: the row shows that the book may have changed unseen since the update before it.
     """
 
@@ -106,20 +139,20 @@ class _ClassifiedPage:
         self.rows = sort_by_number(rows)
         self.numbers = self.rows["number"].to_numpy()
         self.times = self.rows["time_ns"].to_numpy()
-        self._is_linked = np.diff(self.numbers) == 1
-        is_changed = is_update(self.rows)
+        self.is_linked = np.diff(self.numbers) == 1
+        self.is_update = is_update(self.rows)
         is_end = _is_kind(self.rows, "INVALID")
-        self._is_quiet = ~(is_changed | is_end)
-        self.is_fault = has_clamped_time(self.rows, self._is_linked, is_changed)
+        self._is_quiet = ~(self.is_update | is_end)
+        self.is_fault = has_clamped_time(self.rows, self.is_linked, self.is_update)
         for index in np.flatnonzero(is_end).tolist():
             self.is_fault[index] = shows_loss(self.rows["reason"][index].as_py() or "")
 
     def has_successor(self, index: int) -> bool:
-        return index < len(self._is_linked) and bool(self._is_linked[index])
+        return index < len(self.is_linked) and bool(self.is_linked[index])
 
     def no_change_row_ranges(self) -> list[tuple[int, int]]:
         """Return the start and end of each series of quiet rows with consecutive numbers."""
-        continues = self._is_quiet[:-1] & self._is_quiet[1:] & self._is_linked
+        continues = self._is_quiet[:-1] & self._is_quiet[1:] & self.is_linked
         starts = np.flatnonzero(self._is_quiet & ~np.append(False, continues))
         ends = np.flatnonzero(self._is_quiet & ~np.append(continues, False)) + 1
         return list(zip(starts.tolist(), ends.tolist(), strict=True))

@@ -74,12 +74,16 @@ def _proved_trades(ticker: str, evidence: Evidence) -> list[Range]:
 
 
 def _confirmed_books(evidence: Evidence, within: Range, runs_max: int) -> Sequence[Range]:
-    """Return the time of each run up to its last update. Only a further update would show that none was left out."""
+    """Return the time between each run's first row and its last update.
+
+    Updates that the run lacks may share the timestamp of either. After the last one, only a further update would show
+    that none was left out.
+    """
     if evidence.read is None:
         return []
     touching = [run for run in joined(evidence.runs) if run.last_ns >= within.start_ns and run.first_ns < within.end_ns]
     longest = sorted(touching, key=_length_ns, reverse=True)[:runs_max]
-    confirmed = [Range(run.first_ns, last_update_ns(evidence.read, run, within)) for run in longest]
+    confirmed = [Range(run.first_ns + 1, last_update_ns(evidence.read, run, within)) for run in longest]
     return RangeArray.of(confirmed).without(_unchecked_by_feed(evidence.spans))
 
 

@@ -56,7 +56,9 @@ class UncertainRanges:
 
     def withdrawn(self, ticker: str) -> RangeArray:
         """Return the time at the end of runs that lost updates have invalidated. Another run may still cover it."""
-        return self._recorded_ranges(ticker + WITHDRAWN)
+        after_updates = self._recorded_ranges(ticker + WITHDRAWN)
+        # Lost updates may have had the timestamp of the last stored one.
+        return RangeArray(after_updates.starts - 1, after_updates.ends)
 
     def affected_tickers(self) -> set[str]:
         """Return the tickers that have an uncertain or a withdrawn range."""

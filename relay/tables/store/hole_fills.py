@@ -55,6 +55,11 @@ class RunNumberAllocator:
         at = rows.schema.get_field_index(self._column)
         return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
 
+    def has_rows_at(self, time_ns: int) -> bool:
+        """Return whether a stored row has a timestamp."""
+        runs, _ = self._stored.runs(self._ticker, Range(time_ns, time_ns + 1))
+        return bool(runs)
+
     def _find_free_start_number(self, first_ns: int, last_ns: int, count: int, wanted: int) -> int:
         near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
         inside, _ = self._stored.runs(self._ticker, near)
@@ -116,5 +121,5 @@ def book_runs_for_holes(source: ReadPage, holes: Iterable[Range], numbers: RunNu
     two runs.
     """
     for hole in holes:
-        for run in runs_within(source, hole):
+        for run in runs_within(source, hole, follows_rows=numbers.has_rows_at(hole.start_ns)):
             yield numbers.numbered(run)

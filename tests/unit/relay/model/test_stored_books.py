@@ -176,7 +176,38 @@ def test_a_loss_withdraws_the_quiet_time_before_it_however_long(reason, later):
     for read in (one.read(), one.read(40)):
         alone = [stored_books(read, [time_ns])[0] for time_ns in times]
         assert alone == stored_books(read, times)
-        assert [book and book.bids[0].price for book in alone] == [2, later, later, later]
+        assert [book and book.bids[0].price for book in alone] == [later] * 4
+
+
+@pytest.mark.parametrize("page_rows", [1, 2, 10**9])
+@pytest.mark.parametrize("quiet_until", [2, 400])
+def test_missing_time_begins_at_the_last_update_because_lost_ones_may_share_its_timestamp(quiet_until, page_rows):
+    one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(1, [[2, 1]]).delta(2, [[3, 1]]), 2, quiet_until)
+    one.journal.invalidate("updates are missing between sequence 1 and 3", T0 + 410 * S)
+    read = one.snapshot(420, [[5, 1]]).delta(421, [[6, 1]]).read(page_rows)
+    hole = Range(T0 + 2 * S, T0 + 420 * S)
+    assert missing_of(read, Range(T0, T0 + 421 * S)) == [hole]
+    assert missing_of(read, Range(T0, hole.start_ns + 1)) == [Range(hole.start_ns, hole.start_ns + 1)]
+    books = stored_books(read, [hole.start_ns - 1, hole.start_ns])
+    assert [book and book.bids[0].price for book in books] == [2, None]
+    for start_ns, seconds in ((T0, [0, 1, 2, 420]), (hole.start_ns, [2, 2, 420])):
+        updates = updates_of(read, Range(start_ns, T0 + 421 * S))
+        assert updates.missing == (hole,)
+        assert [update.time_ns for update in updates] == [T0 + second * S for second in seconds]
+        assert updates[0].is_snapshot
+
+
+def test_a_snapshot_with_the_timestamp_of_a_loss_gives_the_book_of_that_moment_and_every_update_is_kept():
+    one = Recorder().snapshot(0, [[1, 1]]).delta(2, [[2, 1]])
+    one.journal.invalidate("updates are missing between sequence 1 and 3", T0 + 2 * S)
+    one.snapshot(2, [[3, 1]]).delta(3, [[4, 1]])
+    assert one.best_bids(1, 2, 3) == [1, 3, 4]
+    updates = updates_of(one.read(), Range(T0, T0 + 3 * S))
+    assert [(update.time_ns, update.is_snapshot) for update in updates] == [
+        (T0, True),
+        (T0 + 2 * S, False),
+        (T0 + 2 * S, True),
+    ]
 
 
 def test_a_stored_book_has_the_time_of_its_last_update_and_not_that_of_a_quiet_row():

@@ -98,7 +98,7 @@ def test_only_quotes_that_a_feed_has_taken_from_a_book_have_its_grade(kind, tick
 
 
 def book(random_, *, partition=0):
-    """Return the rows of some runs with short and long silences, and each run's time up to its last update."""
+    """Return the rows of some runs with short and long silences, and the time that each one proves."""
     rows = []
     confirmed = []
     time_ns = 1_000 * S
@@ -115,7 +115,7 @@ def book(random_, *, partition=0):
         if random_.random() < 0.5:
             own.append((time_ns, "INVALID", time_ns + S))
         rows += [(*row, run * 10**6 + index, partition) for index, row in enumerate(own)]
-        confirmed.append(Range(first_ns, received_ns))
+        confirmed.append(Range(first_ns + 1, received_ns))
         time_ns += 20 * S
     names = "time_ns", "kind", "received_ns", "number", "log_partition"
     columns = pa.schema(map(BOOK.storage.columns.field, names))

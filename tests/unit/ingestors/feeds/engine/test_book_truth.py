@@ -136,7 +136,7 @@ async def test_the_quiet_time_after_a_lost_delta_is_withdrawn_when_the_next_one_
     await finish(world)
     [(lost_ns, revealed_ns)] = quiet.losses
     [gap] = missing_of(world.reader(world.tickers[1], 2), Range(START_NS + 2 * S, START_NS + 69 * S))
-    assert gap.start_ns == quiet.at(lost_ns - 1).time_ns + 1
+    assert gap.start_ns == quiet.at(lost_ns - 1).time_ns
     assert revealed_ns <= gap.end_ns < revealed_ns + 12 * S
 
 

@@ -14,6 +14,7 @@ from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCause
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import is_best_within_bounds
+from relay.model.books.validity import shows_loss
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.feeds.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
 from tests.support.feeds.books import levels_of, pager, step_levels, stored_books, table_of
@@ -27,10 +28,14 @@ def check(world, depth=10):
     """Compare the stored book at the time of each delta with the model's; return how many there were."""
     count = 0
     for ticker, kept in world.books.items():
-        model, rows = world.markets[ticker].book, map(BookUpdate.FromString, kept.stored)
+        model, rows = world.markets[ticker].book, list(map(BookUpdate.FromString, kept.stored))
+        losses = sum(row.kind == BookUpdate.INVALID and shows_loss(row.reason) for row in rows)
         times = sorted({row.timestamp for row in rows if row.kind == BookUpdate.DELTA})
-        for time_ns, book in zip(times, stored_books(pager(table_of(kept.stored), 7), times, depth), strict=True):
-            if book.is_complete:
+        books = stored_books(pager(table_of(kept.stored), 7), times, depth)
+        # The book is unknown at the time of the last update before each loss.
+        assert books.count(None) <= losses
+        for time_ns, book in zip(times, books, strict=True):
+            if book is not None and book.is_complete:
                 assert levels_of(book) == step_levels(model.state(model.position_at(time_ns)), depth or None)
                 count += 1
     return count
