@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 from aiohttp import web
 
 from benchmarks.feeds.declared_mix import DeclaredMix, Reply
@@ -62,7 +63,11 @@ class _DeclaredServer(MixedServer):
         return self._declared.snapshot(market, book["lastUpdateId"], [book["bids"], book["asks"]], now_ns)
 
     def _present_quote(self, market: int, now_ns: int) -> bytes:
-        return self._declared.text(Message("quote", market, 0, BEST, 0), self.last_number("quote", market), now_ns)
+        """Repeat the last quote. In the middle of a burst, that is not the market's quote at rest."""
+        track = self._tracks["quote"]
+        own = np.flatnonzero(track.markets[: track.position % len(track.messages)] == market)
+        last = track.messages[own[-1]] if len(own) else Message("quote", market, 0, BEST, 0)
+        return self._declared.text(last, self.last_number("quote", market), now_ns)
 
     def _bitget(self, name: str, request: web.Request) -> Any:
         data: Any = []

@@ -26,7 +26,7 @@ from benchmarks.feeds.book_peers import install_peers
 from benchmarks.feeds.books import measure_live
 from benchmarks.feeds.mixed_lanes import measure_lanes
 from benchmarks.feeds.mixed_latency import measure_latency
-from benchmarks.feeds.mixed_peers import compressing_us, cryptofeed_cost
+from benchmarks.feeds.mixed_peers import CRYPTOFEED_CLASSES, compressing_us, cryptofeed_cost
 from benchmarks.feeds.real_mix import STREAMS, real_mix
 from benchmarks.feeds.recorder_path import RecorderPath, Trial
 from benchmarks.feeds.whole_exchange import measure_all_exchanges, measure_whole_exchange
@@ -294,6 +294,8 @@ def _peers(report: Report, rates: Mapping[str, int], markets: int, folder: Path)
     peers = {"cryptofeed": cryptofeed_us, "compressing alone": compressing_us(mix, folder)}
     for name, cpu_us in peers.items():
         report.add(name, cpu_us_a_message=cpu_us, messages_a_second=int(1e6 / cpu_us))
+    for exchange in [name for name in CRYPTOFEED_CLASSES if name != "BINANCE"]:
+        report.add(f"cryptofeed, {exchange}", cpu_us_a_message=cryptofeed_cost(mix, markets, folder, exchange)[0])
     report.notes["memory of cryptofeed, without the frames, MiB"] = cryptofeed_mib
     if rates:
         report.ratio("mix_to_cryptofeed", rates["mix"] * peers["cryptofeed"] / 1e6, goal_min=5)

@@ -186,7 +186,8 @@ class MixedServer(Server):
 
     def __init__(self, tickers: int, folder: Path, spread_rate: int = 0, frame_format: FrameFormat = _BINANCE) -> None:
         super().__init__(tickers)
-        self._certificate = certificate(folder)
+        # A client that trusts several stand-ins finds each one's certificate by its issuer's name.
+        self._certificate = certificate(folder, folder.name)
         self._changing = threading.Lock()
         mix = real_mix(tickers, spread_rate)
         self._book = mix.book

@@ -17,10 +17,14 @@ import psutil
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from benchmarks.feeds.declared_mix import DeclaredMix
 from benchmarks.feeds.real_mix import FIRST_NUMBER, Mix, text_of
+from relay.model.periods import MILLISECOND_NS
 
-__all__ = ["compressing_us", "cryptofeed_cost"]
+__all__ = ["CRYPTOFEED_CLASSES", "compressing_us", "cryptofeed_cost"]
 
+CRYPTOFEED_CLASSES = {"BINANCE": "Binance", "KRAKENFUTURES": "KrakenFutures", "BITSTAMP": "Bitstamp"}
+"""The exchanges whose frames cryptofeed 2.4.1 reads as we do. At the others it uses another API or channel."""
 _ROW_GROUP_ROWS = 50_000
 _TIME_MS = 1_723_161_255_000
 _NUMBER = pa.decimal128(38, 18)
@@ -69,10 +73,23 @@ def compressing_us(mix: Mix, folder: Path) -> float:
     return (time.process_time() - began) * 1e6 / len(texts)
 
 
-def cryptofeed_cost(mix: Mix, markets: int, folder: Path) -> tuple[float, int]:
+def _cryptofeed_texts(mix: Mix, exchange: str) -> list[bytes]:
+    if exchange == "BINANCE":
+        # It reads only aggregated trades.
+        return [one.replace(b'trade"', b'aggTrade"').replace(b',"t":', b',"a":') for one in _texts(mix)]
+    declared = DeclaredMix(exchange)
+    seen = Counter[tuple[str, int]]()
+    texts = []
+    for message in declared.played(mix.messages):
+        seen[message.kind, message.market] += 1
+        number = FIRST_NUMBER + seen[message.kind, message.market]
+        texts.append(declared.text(message, number, _TIME_MS * MILLISECOND_NS))
+    return texts
+
+
+def cryptofeed_cost(mix: Mix, markets: int, folder: Path, exchange: str = "BINANCE") -> tuple[float, int]:
     """Return the CPU time of a message in microseconds, and by how many MiB the process has grown."""
-    # It reads only aggregated trades.
-    texts = [one.replace(b'trade"', b'aggTrade"').replace(b',"t":', b',"a":') for one in _texts(mix)]
+    texts = _cryptofeed_texts(mix, exchange)
     before_bytes = psutil.Process().memory_info().rss
     trades = _ParquetFile(folder / "trades", time=pa.float64(), id=pa.string(), price=_NUMBER, amount=_NUMBER)
     quotes = _ParquetFile(folder / "quotes", bid=_NUMBER, ask=_NUMBER)
@@ -88,7 +105,10 @@ def cryptofeed_cost(mix: Mix, markets: int, folder: Path) -> tuple[float, int]:
     async def on_book(book: Any, received: float) -> None:
         books.add(book.symbol, received, book.timestamp, book.sequence_number, book.delta["bid"], book.delta["ask"])
 
-    feed = _feed(mix, markets, {"trades": on_trade, "ticker": on_quote, "l2_book": on_book})
+    callbacks = {"trades": on_trade, "l2_book": on_book}
+    if exchange == "BINANCE":
+        callbacks["ticker"] = on_quote
+    feed = _feed(mix, markets, exchange, callbacks)
 
     async def handle() -> None:
         for text in texts:
@@ -105,12 +125,16 @@ def cryptofeed_cost(mix: Mix, markets: int, folder: Path) -> tuple[float, int]:
     return used_s * 1e6 / len(texts), grown_bytes >> 20
 
 
-def _feed(mix: Mix, markets: int, callbacks: dict[str, Any]) -> Any:
-    symbols = {f"C{number:04}-USDT": f"C{number:04}USDT" for number in range(markets)}
-    import_module("cryptofeed.symbols").Symbols.set("BINANCE", symbols, {"instrument_type": {}})
-    feed = import_module("cryptofeed.exchanges").Binance(symbols=[*symbols], channels=[*callbacks], callbacks=callbacks)
+def _feed(mix: Mix, markets: int, exchange: str, callbacks: dict[str, Any]) -> Any:
+    feed_class = getattr(import_module("cryptofeed.exchanges"), CRYPTOFEED_CLASSES[exchange])
+    in_its_case = str.lower if exchange == "KRAKENFUTURES" else str
+    symbols = {f"C{number:04}-USDT": in_its_case(f"C{number:04}USDT") for number in range(markets)}
+    import_module("cryptofeed.symbols").Symbols.set(feed_class.id, symbols, {"instrument_type": {}})
+    feed = feed_class(symbols=[*symbols], channels=[*callbacks], callbacks=callbacks)
+    # Its subscription would create these.
+    feed.seq_no = {}
+    feed.last_update_id = dict.fromkeys(symbols, FIRST_NUMBER) if exchange == "BINANCE" else {}
     bids, asks = ({Decimal(price): Decimal(amount) for price, amount in side} for side in mix.book)
     for symbol in symbols:
-        feed._l2_book[symbol] = import_module("cryptofeed.types").OrderBook("BINANCE", symbol, bids=bids, asks=asks)
-        feed.last_update_id[symbol] = FIRST_NUMBER
+        feed._l2_book[symbol] = import_module("cryptofeed.types").OrderBook(feed.id, symbol, bids=bids, asks=asks)
     return feed

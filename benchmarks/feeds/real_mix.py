@@ -66,6 +66,7 @@ def real_mix(markets: int, spread_rate: int = 0) -> Mix:
     """Return the cycle for so many markets. With ``spread_rate``, it is spread for so many messages a second."""
     events = _recorded() if RECORDING.exists() else _invented()
     placed = list(_spread(events, markets, spread_rate)) if spread_rate else _in_bursts(events, markets)
+    placed = sorted([*placed, *_lacking_deltas(placed)], key=itemgetter(2))
     recorded_book, recorded_deltas = book_cycle(_DELTAS_MAX)
     bids, asks = _with_raised_asks(recorded_book)
     book = [[[BEST["b"], BEST["B"]], *bids], [[BEST["a"], BEST["A"]], *asks]]
@@ -98,14 +99,13 @@ def _in_bursts(events: list[_Event], markets: int) -> list[_Placed]:
     last_quotes = {int(at_s / _BURST_S): fields for at_s, kind, fields in events if kind == "quote"}
     for fields in last_quotes.values():
         fields.update(BEST)
-    placed = [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
-    return sorted([*placed, *_lacking_deltas(placed)], key=itemgetter(2))
+    return [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
 
 
 def _lacking_deltas(placed: list[_Placed]) -> list[_Placed]:
-    """Return a delta for each market whose bursts have none. A silent book of a market that trades counts as mute."""
+    """Return a delta for each market that has trades but no delta, because its silent book would count as mute."""
     with_deltas = {market for kind, market, _, _ in placed if kind == "book"}
-    last_s = {market: at_s for _, market, at_s, _ in placed if market not in with_deltas}
+    last_s = {market: at_s for kind, market, at_s, _ in placed if kind == "tick" and market not in with_deltas}
     return [("book", market, at_s, {}) for market, at_s in last_s.items()]
 
 

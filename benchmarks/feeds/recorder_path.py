@@ -120,15 +120,23 @@ class RecorderPath(TickPath):
         ingestors: int = 1,
         keeps_raw: bool = True,
         more: Mapping[str, str] | None = None,
+        others: Sequence[RecorderPath] = (),
     ) -> None:
-        """Start the platform without a recording. A release is given enough slots."""
+        """Start the platform without a recording. A release is given enough slots.
+
+        Args:
+            others: further exchanges that this platform is to serve. Their own paths then use it.
+        """
         markets = len(self.exchange.symbols)
+        paths = (self, *others)
+        self._authorities.write_bytes(b"\n".join(path._authorities.read_bytes() for path in paths))
         settings = {
             # For the defaults of a real recording. Both URLs are the stand-in's, so no exchange is asked.
             "RELAY_UP_LIVE": "true",
             "RELAY_INGESTOR_BINANCE_SOCKET_URL": f"wss://localhost:{self.socket_port}",
             "SSL_CERT_FILE": str(self._authorities),
-            **self._declared_settings(),
+            "RELAY_UP_EXCHANGES": json.dumps([path._name for path in paths]),
+            **{name: value for path in paths for name, value in path._declared_settings().items()},
             **(more or {}),
         }
         if not release:
@@ -137,6 +145,9 @@ class RecorderPath(TickPath):
             settings["RELAY_INGESTOR_RAW_DAYS"] = "0"
         self.start_platform(release, more=settings, slots=len(STREAMS) * markets if release else None)
         await_class_archive(self.data_folder)
+        for other in others:
+            other.address = self.address
+            other.data_folder = self.data_folder
 
     def _declared_settings(self) -> dict[str, str]:
         """Return the settings that give a declared exchange the stand-in for each of its hosts."""
@@ -145,8 +156,7 @@ class RecorderPath(TickPath):
         keys = ["SOCKET_URL", "CONTRACTS_SOCKET_URL"] if self._name == "GATE" else ["SOCKET_URL"]
         urls = dict.fromkeys(keys, f"wss://localhost:{self.socket_port}")
         urls["BASE_URL"] = f"http://127.0.0.1:{self.exchange.port}"
-        settings = {f"RELAY_INGESTOR_EXCHANGE__{self._name}__{key}": url for key, url in urls.items()}
-        return settings | {"RELAY_UP_EXCHANGES": json.dumps([self._name])}
+        return {f"RELAY_INGESTOR_EXCHANGE__{self._name}__{key}": url for key, url in urls.items()}
 
     def record(self) -> None:
         """Add the recording. Return once every feed is subscribed and every book has its snapshot."""
@@ -272,7 +282,8 @@ class RecorderPath(TickPath):
     def _sums(self, kind: str, query: str, since_ns: int) -> tuple[int, int]:
         files = [file.file_path for file in self.files_of(kind)]
         with duckdb.connect() as connection:
-            connection.read_parquet([name.removeprefix("file://") for name in files]).create_view("stored")
+            rows = connection.read_parquet([name.removeprefix("file://") for name in files])
+            rows.filter(f"suffix(ticker, '.{self._name}')").create_view("stored")
             first, second = connection.execute(query, {"since": since_ns}).fetchone() or (0, 0)
         return first or 0, second or 0
 

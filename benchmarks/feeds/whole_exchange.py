@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from typing import NamedTuple
 
 from benchmarks.feeds.cpu_causes import sampled_causes
@@ -22,6 +23,8 @@ _STACKS = ROOT / ".cache" / "stacks"
 _SHOWN_CORES_MIN = 0.001
 _FILLS_PAUSE_S = 90
 """The first fills count as ended once no further market has been fetched for this long."""
+_SHARES = {"BINANCE": 0.7, "GATE": 0.2, "BITGET": 0.1}
+"""Of the markets and messages of all exchanges. Gate and Bitget get about as many markets as they list."""
 
 
 class Workload(NamedTuple):
@@ -44,9 +47,16 @@ _QUICK = Workload(20, 20, start_s=10, steady_s=10, fills_s=10)
 
 
 class ExchangeRun:
-    """One platform that records all markets, and the periods measured on it. Each returns the cores by process."""
+    """One platform that records all markets, and the periods measured on it. Each returns the cores by process.
 
-    def __init__(self, report: Report, name: str, path: RecorderPath, workload: Workload) -> None:
+    Args:
+        others: further exchanges of the same platform. All share the rate by their number of markets.
+    """
+
+    def __init__(
+        self, report: Report, name: str, path: RecorderPath, workload: Workload, others: Sequence[RecorderPath] = ()
+    ) -> None:
+        self._paths = (path, *others)
         self._report = report
         self._name = f"{name}, {workload.markets:,} markets"
         self._path = path
@@ -60,13 +70,15 @@ class ExchangeRun:
         """Start the platform, and measure from ``record add`` on. Messages begin once all feeds are subscribed."""
         path = self._path
         workload = self._workload
-        path.start_empty(release, more={"RELAY_JOB_MAINTENANCE_COMPACTION_SECONDS": str(workload.steady_s)})
-        self._sent = path.ask("truth")["sent"]
+        compaction = {"RELAY_JOB_MAINTENANCE_COMPACTION_SECONDS": str(workload.steady_s)}
+        path.start_empty(release, more=compaction, others=self._paths[1:])
+        self._sent = [one.ask("truth")["sent"] for one in self._paths]
 
         def begin() -> None:
-            path.record()
+            for one in self._paths:
+                one.record()
             self._began_ns = time.time_ns()
-            path.exchange.set_rate(workload.rate)
+            self._set_rate(workload.rate)
 
         return self._measure("the start", workload.start_s, begin)
 
@@ -80,15 +92,20 @@ class ExchangeRun:
         state = "had ended" if self.is_steady else "had NOT ended, so this is no steady state"
         self._report.notes[f"{self._name}: first fills"] = f"{state}; {before:,} markets before, {during:,} during"
         self._report.notes[f"{self._name}: memory, MiB"] = self._path.memory_mib()
-        self._path.exchange.set_rate(0)
+        self._set_rate(0)
         time.sleep(1)
-        self.difference = self._path.difference(self._sent, self._began_ns)
+        differences = (one.difference(sent, self._began_ns) for one, sent in zip(self._paths, self._sent, strict=True))
+        self.difference = "; ".join(filter(None, differences))
         self._report.notes[f"{self._name}: tables"] = self.difference or "equal to what was sent"
         return cores
 
     def idle(self) -> dict[str, float]:
         """Measure without messages."""
         return self._measure("no messages", self._workload.steady_s)
+
+    def _set_rate(self, rate: int) -> None:
+        for one in self._paths:
+            one.exchange.set_rate(rate * len(one.exchange.symbols) // self._workload.markets)
 
     def _await_first_fills(self) -> bool:
         """Return whether they have ended in time. The exchange is asked, so every version is judged alike."""
@@ -135,12 +152,20 @@ def measure_whole_exchange(report: Report, release: Mapping[str, str] | None, *,
 
 
 def measure_all_exchanges(report: Report, *, quick: bool) -> None:
-    """Record 10,000 markets, about as many as all supported exchanges have."""
-    workload = _QUICK if quick else Workload(10_000, 5_000, fills_s=0)
-    with RecorderPath(workload.markets, workload.rate) as path:
-        run = ExchangeRun(report, "current", path, workload)
+    """Record 10,000 markets, about as many as all supported exchanges have, on three exchanges."""
+    workload = _QUICK if quick else Workload(10_000, 5_000, start_s=300)
+    with ExitStack() as opened:
+        path, *others = (
+            opened.enter_context(RecorderPath(round(workload.markets * share), round(workload.rate * share), name))
+            for name, share in _SHARES.items()
+        )
+        run = ExchangeRun(report, "current", path, workload, others)
         run.start()
         cores = run.steady()
+        counters = path.ingestor_counters()
+    report.ratio("first_fills_of_all_exchanges_had_ended", float(run.is_steady), goal_min=1)
+    report.ratio("books_withheld_for_all_exchanges", counters.get("live.book.withheld", 0), goal_max=0)
+    report.notes["all exchanges: books invalidated"] = counters.get("live.book.invalidated", 0)
     report.ratio("all_exchanges_are_recorded_whole", float(not run.difference), goal_min=1)
     report.ratio("manager_cores_for_all_exchanges", cores.get("manager", 0), goal_max=0.2)
 

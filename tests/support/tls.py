@@ -16,10 +16,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 ISSUER = "Test Authority"
 
 
-def certificate(folder: Path) -> Path:
+def certificate(folder: Path, issuer: str = ISSUER) -> Path:
     """Write a self-signed certificate for localhost with its key, and return the file."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
-    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, ISSUER)])
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, issuer)])
     signed = (
         x509.CertificateBuilder(name, name, key.public_key(), 1, now - timedelta(days=1), now + timedelta(days=1))
         .add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), critical=False)
