@@ -50,7 +50,7 @@ def similar_listings(
 ) -> Iterator[Listing]:
     """Yield the markets whose name contains the asset's, and whose price follows it."""
     members = [stored.markets[one.ticker] for one in listings if one.counts]
-    names = [ticker for ticker, own in stored.assets.items() if asset in own and own != asset]
+    names = stored.tickers_with_longer_name(asset)
     if not (names and members) or len(asset) < _SIMILAR_LETTERS_MIN:
         return
     member = max(members, key=lambda one: (one.market_type != "future", _priced_ns(one)))

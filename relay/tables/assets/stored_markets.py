@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import combinations
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -27,7 +29,7 @@ _KIND_NAMES = frozenset(kind.name for kind in COMPARED_KINDS)
 _Changes = dict[str, dict[str, list[RecordingChange]]]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class StoredMarkets:
     """Markets by ticker.
 
@@ -48,6 +50,22 @@ class StoredMarkets:
         for ticker in sorted(self.markets):
             found[self.assets[ticker]].append(ticker)
         return dict(sorted(found.items()))
+
+    def tickers_with_longer_name(self, asset: str) -> list[str]:
+        """Return the markets of the other assets whose name contains an asset's."""
+        if asset in self._longer_names:
+            return self._longer_names[asset]
+        return [ticker for ticker, name in self.assets.items() if asset in name]
+
+    @cached_property
+    def _longer_names(self) -> dict[str, list[str]]:
+        """Answer for all stored assets at once. Comparing each pair of 10,000 names would take seconds."""
+        found: dict[str, list[str]] = {name: [] for name in self.assets.values()}
+        for ticker, name in self.assets.items():
+            parts = {name[start:end] for start, end in combinations(range(len(name) + 1), 2)}
+            for part in (parts - {name}) & found.keys():
+                found[part].append(ticker)
+        return found
 
 
 def read_markets_of(tables: TableReader, query: AssetQuery) -> StoredMarkets:
