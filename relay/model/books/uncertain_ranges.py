@@ -22,7 +22,7 @@ import pyarrow.compute as pc
 from relay.model.books.journal import CHECKPOINT_NS
 from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, is_best_within_bounds
 from relay.model.books.stored import level_rows, whole_book_start_indexes
-from relay.model.books.validity import CROSSED_NS, is_crossed, shows_loss
+from relay.model.books.validity import CROSSED_NS, is_crossed, shows_loss, shows_skipped_update
 from relay.model.books.withdrawals import has_clamped_time, is_update
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, union
@@ -149,11 +149,13 @@ def _time_invalidated_by_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
     ends = updates_and_ends[1:]
     is_settled = is_end[ends] & is_last[ends] & is_finished[updates] & (runs[updates] == runs[ends])
     is_settled &= times[ends] >= times[updates]
-    return {
-        end: Range(int(times[update]) + 1, int(max(times[end], times[update] + 1)) + 1)
-        for update, end in zip(updates[is_settled].tolist(), ends[is_settled].tolist(), strict=True)
-        if shows_loss(rows["reason"][end].as_py() or "")
-    }
+    found = {}
+    for update, end in zip(updates[is_settled].tolist(), ends[is_settled].tolist(), strict=True):
+        reason = rows["reason"][end].as_py() or ""
+        if shows_loss(reason) or shows_skipped_update(reason):
+            start_ns = int(times[update if shows_loss(reason) else end - 1]) + 1
+            found[end] = Range(start_ns, max(int(times[end]), start_ns) + 1)
+    return found
 
 
 def _sorted_unique_indices(codes: Any, numbers: Any) -> Any:
@@ -178,7 +180,8 @@ def _uncertain_row_mask(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
     found |= has_clamped_time(rows, is_linked, is_update(rows))
     for index in np.flatnonzero(pc.equal(rows["kind"], "INVALID").to_numpy()).tolist():
         is_plain_end = is_last[index] and not is_headless[index] and times[index] == times[index - 1]
-        found[index] |= not is_plain_end or shows_loss(rows["reason"][index].as_py() or "")
+        reason = rows["reason"][index].as_py() or ""
+        found[index] |= not is_plain_end or shows_loss(reason) or shows_skipped_update(reason)
     return found
 
 

@@ -14,6 +14,7 @@ __all__ = [
     "TimestampCheck",
     "is_crossed",
     "shows_loss",
+    "shows_skipped_update",
 ]
 
 STEP_NS = 10**9
@@ -34,12 +35,19 @@ _LOSS_REASONS = (
     DELISTED,
 )
 """Prefixes of the invalidation reasons that mean updates were lost at an unknown time. Stored: do not reword."""
+_SKIP_REASONS = ("unreadable", "the file has a")
+"""Prefixes of the reasons that mean an update was left out directly after the last row. Stored: do not reword."""
 _WARM_UP_MESSAGES = 8
 
 
 def shows_loss(reason: str) -> bool:
     """Return whether an invalidation reason means that the book is unknown since its last update."""
     return reason.startswith(_LOSS_REASONS)
+
+
+def shows_skipped_update(reason: str) -> bool:
+    """Return whether an invalidation reason means that an update is lacking, perhaps with the last row's timestamp."""
+    return reason.startswith(_SKIP_REASONS)
 
 
 def is_crossed(best: tuple[int, int, int, int]) -> bool:

@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
-from relay.model.books.validity import STEP_NS, shows_loss
+from relay.model.books.validity import STEP_NS, shows_loss, shows_skipped_update
 from relay.model.ranges import Range
 
 __all__ = [
@@ -57,7 +57,7 @@ class KeptRows(NamedTuple):
     """The rows of a page that are not withdrawn.
 
     Attributes:
-        before_losses: the numbers of the updates after which others were lost. Those may have had the same timestamp.
+        before_losses: the numbers of the rows after which updates were lost. Those may have had the same timestamp.
     """
 
     rows: pa.Table
@@ -94,6 +94,7 @@ class WithdrawnRowFilter:
     def _updates_before_losses(self, page: _ClassifiedPage, is_refuted: Any, end_ns: int) -> frozenset[int]:
         is_kept_update = page.is_update & ~is_refuted
         is_before_loss = is_kept_update & np.append(page.is_linked & is_refuted[1:], False)
+        is_before_loss |= np.append(page.is_linked & page.is_skip[1:], False)
         is_undecided = is_kept_update & np.append(~page.is_linked, True) & (page.times < self._wanted_end_ns)
         for index in np.flatnonzero(is_undecided).tolist():
             is_before_loss[index] = self._ends_in_fault(page, index, end_ns)
@@ -133,6 +134,7 @@ class _ClassifiedPage:
     Attributes:
         is_linked: for each row but the last, whether the next one continues its run.
         is_fault: the row shows that the book may have changed unseen since the update before it.
+        is_skip: the row shows that an update was left out directly after the row before it.
     """
 
     def __init__(self, rows: pa.Table) -> None:
@@ -144,8 +146,11 @@ class _ClassifiedPage:
         is_end = _is_kind(self.rows, "INVALID")
         self._is_quiet = ~(self.is_update | is_end)
         self.is_fault = has_clamped_time(self.rows, self.is_linked, self.is_update)
+        self.is_skip = np.zeros(len(rows), bool)
         for index in np.flatnonzero(is_end).tolist():
-            self.is_fault[index] = shows_loss(self.rows["reason"][index].as_py() or "")
+            reason = self.rows["reason"][index].as_py() or ""
+            self.is_fault[index] = shows_loss(reason)
+            self.is_skip[index] = shows_skipped_update(reason)
 
     def has_successor(self, index: int) -> bool:
         return index < len(self.is_linked) and bool(self.is_linked[index])

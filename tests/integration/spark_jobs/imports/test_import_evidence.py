@@ -430,7 +430,7 @@ def test_a_book_that_is_lost_until_its_file_ends_has_a_hole_in_the_inventory(lak
     ticker = None if form == "capture" else parse_ticker(BYBIT)
     import_files(ImportRequest([path], ticker, skip_bad_rows=form == "table"), lake.settings)
     [series] = open_tables(lake.settings).inventory(BYBIT, kind="book")
-    assert series.missing == [Range((T + 3_000) * 10**6 + 1, (T + 9_000) * 10**6)]
+    assert series.missing == [Range((T + 3_000) * 10**6, (T + 9_000) * 10**6)]
 
 
 def test_a_complete_file_with_whole_seconds_may_begin_within_its_first_second(lake):

@@ -142,5 +142,8 @@ def test_every_snapshot_of_hyperliquid_replaces_the_book_under_faults(seed):
     model, rows = world.markets[ticker].book, map(BookUpdate.FromString, kept.stored)
     times = sorted({row.timestamp for row in rows if row.kind in (BookUpdate.SNAPSHOT, BookUpdate.DELTA)})
     assert (len(times) > 15, world.counts["invalidated"] > 0) == (True, True)
-    for time_ns, book in zip(times, stored_books(pager(table_of(kept.stored)), times), strict=True):
-        assert levels_of(book) == step_levels(model.state(model.position_at(time_ns)), 20)
+    books = stored_books(pager(table_of(kept.stored)), times)
+    # Each of the two unreadable messages may have had the timestamp of the book before it.
+    assert books.count(None) <= 2
+    for time_ns, book in zip(times, books, strict=True):
+        assert book is None or levels_of(book) == step_levels(model.state(model.position_at(time_ns)), 20)

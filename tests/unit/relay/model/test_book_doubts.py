@@ -25,7 +25,7 @@ from tests.support.feeds.books import pager, table_of
 MS = 10**6
 T0 = 1_750_000_020_000 * MS
 BTC = "BTC/USD.KRAKEN"
-ENDS = ["updates are missing", "the connection ended", None]
+ENDS = ["updates are missing", "the connection ended", "unreadable message", None]
 
 
 def one_run(chance, time_ns, *, crossing=0.02, steps=(0, 300, 900, 6_000, 40_000), ticker=BTC):

@@ -197,6 +197,14 @@ def test_missing_time_begins_at_the_last_update_because_lost_ones_may_share_its_
         assert updates[0].is_snapshot
 
 
+@pytest.mark.parametrize("reason", ["unreadable message: a level is no number", "the file has a bad line"])
+@pytest.mark.parametrize("last", [2, 12])
+def test_an_update_that_was_left_out_takes_only_the_timestamp_of_the_last_row(reason, last):
+    one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(2, [[3, 1]]), 2, last)
+    one.journal.invalidate(reason, T0 + 15 * S)
+    assert missing_of(one.read(1), Range(T0, T0 + 20 * S)) == [Range(T0 + last * S, T0 + 20 * S)]
+
+
 def test_a_snapshot_with_the_timestamp_of_a_loss_gives_the_book_of_that_moment_and_every_update_is_kept():
     one = Recorder().snapshot(0, [[1, 1]]).delta(2, [[2, 1]])
     one.journal.invalidate("updates are missing between sequence 1 and 3", T0 + 2 * S)

@@ -198,7 +198,7 @@ def test_a_books_lost_update_withdraws_its_quiet_time_from_the_inventory(lake, r
     rows = table_of(bodies)
     tables.commit_series("books", [store(FeedBatch(tables.version("books"), rows), Policy.APPEND)])
     [book] = open_tables(lake).inventory("*")
-    assert book.covered == (Range(FIRST_DAY_NS, FIRST_DAY_NS + 60 * 10**9 * is_upheld + 1),)
+    assert book.covered == ((Range(FIRST_DAY_NS, FIRST_DAY_NS + 60 * 10**9 + 1),) if is_upheld else ())
 
 
 def test_the_coverage_of_a_recording_stays_small_and_can_still_be_cut(lake):

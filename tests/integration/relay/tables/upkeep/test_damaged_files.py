@@ -329,7 +329,7 @@ def test_quiet_time_that_a_loss_has_withdrawn_stays_unknown_when_the_loss_is_set
         writer.commit(view, view.write(part))
     within = Range(at(0), at(60_000))
     unknown = lake.reader.missing(BOOK, BTC, within=within)
-    assert unknown == [Range(at(0) + 1, within.end_ns)]
+    assert unknown == [within]
     flip(stored_paths(lake.settings, "books")[1])
     lake.run(set_aside, "--yes")
     assert lake.reader.missing(BOOK, BTC, within=within) == unknown

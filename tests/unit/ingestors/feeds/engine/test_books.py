@@ -14,7 +14,7 @@ from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCause
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import is_best_within_bounds
-from relay.model.books.validity import shows_loss
+from relay.model.books.validity import shows_loss, shows_skipped_update
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.feeds.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
 from tests.support.feeds.books import levels_of, pager, step_levels, stored_books, table_of
@@ -29,7 +29,7 @@ def check(world, depth=10):
     count = 0
     for ticker, kept in world.books.items():
         model, rows = world.markets[ticker].book, list(map(BookUpdate.FromString, kept.stored))
-        losses = sum(row.kind == BookUpdate.INVALID and shows_loss(row.reason) for row in rows)
+        losses = sum(shows_loss(row.reason) or shows_skipped_update(row.reason) for row in rows)
         times = sorted({row.timestamp for row in rows if row.kind == BookUpdate.DELTA})
         books = stored_books(pager(table_of(kept.stored), 7), times, depth)
         # The book is unknown at the time of the last update before each loss.
