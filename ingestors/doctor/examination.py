@@ -230,10 +230,11 @@ class Examination:
             return ok(f"{text}; {busy} is there")
         if not active:
             return wrong(f"{text}; none of them is trading")
-        self._listing = min(
-            active.values(),
-            key=lambda one: (segment_of(str(one.ticker)) != self._segment, one.ticker.base != busy.partition("/")[0]),
-        )
+        own = [one for ticker, one in active.items() if segment_of(ticker) == self._segment]
+        if not own:
+            problem = f"{text}; none of them that these sockets serve is trading, so their feeds are not checked"
+            return warning(problem, "check the exchange's URL")
+        self._listing = min(own, key=lambda one: one.ticker.base != busy.partition("/")[0])
         return warning(f"{text}; {busy} is not trading, so {self._listing.ticker} is used", "check the exchange's URL")
 
     async def _check_rest_route(self) -> FindingStatus:

@@ -221,6 +221,20 @@ async def test_an_untrusted_certificate_fails_both_routes_and_leaves_the_rest_un
 
 
 @in_loop
+async def test_sockets_without_a_trading_market_are_not_checked_with_the_market_of_others(pem, monkeypatch):
+    def without_busy_market(name, definition_of=examination.definition_of):
+        return replace(definition_of(name), busy_symbol="NONE/USD")
+
+    monkeypatch.setattr(examination, "definition_of", without_busy_market)
+    monkeypatch.setattr(examination, "segment_of", lambda _: "contracts")
+    async with exchanges(pem) as url:
+        found = await examine(url, "KRAKEN")
+    assert found["KRAKEN", "markets"].state == "warning"
+    assert "their feeds are not checked" in found["KRAKEN", "markets"].text
+    assert ("KRAKEN", "tick stream") not in found
+
+
+@in_loop
 async def test_the_fallback_host_is_a_warning(pem):
     async with exchanges(pem) as url:
         settings = {"binance_base_url": "https://127.0.0.1:1", "binance_fallback_url": f"{url}/binance"}
