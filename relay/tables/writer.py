@@ -7,6 +7,7 @@ writer is at work: nothing is committed then, because the same records would be 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -34,7 +35,7 @@ from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.priority_lock import one_thread_at_a_time
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.filters import exchanges_filter, merged_bars_filter, spans_of_days_filter, union
-from relay.tables.iceberg.data_files import write_files
+from relay.tables.iceberg.data_files import SHARED_PARTS_MIN, write_files
 from relay.tables.iceberg.recovery import sync_newest_commit
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.read.damage import require_intact_files
@@ -79,6 +80,7 @@ class TableWriter:
         self._bulk_write: dict[str, str | None] = {}
         self._highest: dict[str, dict[str, int]] = {}
         self._contested: dict[str, dict[str, int]] = {}
+        self._sharing_files: set[str] = set()
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
         """Return the log offsets up to which a table has stored a topic."""
@@ -220,6 +222,12 @@ class TableWriter:
     def enable_shared_bucket_files(self, name: str) -> None:
         """Allow a table's small commits to write one file for all ticker buckets. Compaction splits such files."""
         transaction.commit(self._catalog, name, add_day_partition_spec)
+
+    def share_bucket_files_if_many(self, name: str, written: Sequence[PendingWrite]) -> None:
+        """Let ticker buckets share files once a commit has written many. A small recording never needs that."""
+        if name not in self._sharing_files and any(_day_files_max(part) >= SHARED_PARTS_MIN for part in written):
+            self.enable_shared_bucket_files(name)
+            self._sharing_files.add(name)
 
     def _version(self, name: str, table: Table) -> TableVersion:
         if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write.get(name, ""):
@@ -371,3 +379,8 @@ def _same_rows(existing: pa.Table, merged: pa.Table, key: tuple[str, ...]) -> bo
         return False
     ordered = existing.sort_by([(name, "ascending") for name in key])
     return bool(ordered.combine_chunks().equals(merged.combine_chunks()))
+
+
+def _day_files_max(written: PendingWrite) -> int:
+    """Return the most files that a write has for one day, which is the first value of a series' partition."""
+    return max(Counter(file.partition[0] for file in written.files).values(), default=0)

@@ -12,10 +12,8 @@ from relay.eventlog.cursor import LogCursor
 from relay.model.kinds.registry import KINDS, LOG_TOPICS
 from relay.protocol.deadlines import IDLE_HEARTBEAT_NS
 from relay.tables.catalog import TICKER_BUCKETS
-from relay.tables.iceberg.data_files import SHARED_PARTS_MIN
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
 from relay.tables.store.commit import commit_spans_around
-from relay.tables.store.pending import PendingWrite
 from relay.tables.writer import TableWriter
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
@@ -64,7 +62,6 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         self._tables = tables
         self._refetch = RefetchRequests(context, name)
         self._holes = LostTradeTracker({})
-        self._tables_sharing_files: set[str] = set()
         self._has_many_small_series = False
         if TICKS_TABLE in self._series_tables:
             self.batch_lock = TICK_WRITERS.batch_lock
@@ -151,17 +148,11 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             reached = sink.reached(name, end)
             added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
             sink.committed(name, end)
-            self._share_bucket_files_if_many(name, written)
+            self._tables.share_bucket_files_if_many(name, written)
         if added > _BUSY_ROWS and not self.context.is_cluster:
             self.context.on_busy()
         counters.add(f"{name}.rows", added)
         counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
-
-    def _share_bucket_files_if_many(self, name: str, written: Sequence[PendingWrite]) -> None:
-        """Let ticker buckets share files once a commit has written many. A small recording never needs that."""
-        if name not in self._tables_sharing_files and any(len(part.files) >= SHARED_PARTS_MIN for part in written):
-            self._tables.enable_shared_bucket_files(name)
-            self._tables_sharing_files.add(name)
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:
         self._sink.advance_idle_offsets((*self._series_tables, *self._small_tables), BatchEnd(0, cursors), behind_max=0)

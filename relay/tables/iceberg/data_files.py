@@ -113,9 +113,11 @@ def write_files(
     keys = keys if order is None else _take_rows(keys, order)
     parts = _indices_by_partition(spec, schema, keys)
     shared = day_partition_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
-    is_worth_it = not is_local(metadata.location) or (len(parts) >= SHARED_PARTS_MIN and len(keys) <= _SHARED_ROWS_MAX)
-    if shared is not None and is_worth_it:
-        parts = min(parts, _indices_by_partition(shared, schema, keys), key=len)
+    is_remote = not is_local(metadata.location)
+    if shared is not None and (is_remote or len(parts) >= SHARED_PARTS_MIN):
+        days = _indices_by_partition(shared, schema, keys)
+        if is_remote or max(len(places) for _, places in days) <= _SHARED_ROWS_MAX:
+            parts = min(parts, days, key=len)
 
     def write(part: tuple[PartitionKey, np.ndarray]) -> DataFile:
         partition, places = part

@@ -1,4 +1,4 @@
-"""Recognizes a recording that fills short holes of many markets, whose commits can be made together. No I/O."""
+"""Recognizes a recording that makes small fetches for many markets, whose commits can be made together. No I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class BulkFillDetector:
     """Follows the micro-batches of fetched rows.
 
     Attributes:
-        is_filling: many tickers have recently had short fetches, and the last micro-batch held only such fetches, of
+        is_filling: many tickers have recently had small fetches, and the last micro-batch held only such fetches, of
             several tickers. It is never set by a user who waits for each fetch before asking for the next.
     """
 
@@ -24,9 +24,9 @@ class BulkFillDetector:
         self._seen_ns: dict[str, int] = {}
         self.is_filling = False
 
-    def observe(self, tickers: Collection[str], *, are_short: bool, now_ns: int) -> None:
-        """Take the tickers of a micro-batch, and whether all its fetches are short."""
+    def observe(self, tickers: Collection[str], *, are_small: bool, now_ns: int) -> None:
+        """Take the tickers of a micro-batch, and whether all its fetches are small."""
         self._seen_ns = {name: at_ns for name, at_ns in self._seen_ns.items() if 0 <= now_ns - at_ns < _WINDOW_NS}
-        if are_short:
+        if are_small:
             self._seen_ns |= dict.fromkeys(tickers, now_ns)
-        self.is_filling = are_short and len(tickers) > 1 and len(self._seen_ns) >= _TICKERS_MIN
+        self.is_filling = are_small and len(tickers) > 1 and len(self._seen_ns) >= _TICKERS_MIN

@@ -98,7 +98,7 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
             ready = request_pb2.HistoryReadyNotification(job_id=job_id, attempt=attempt, namespace=NAMESPACE)
             self.context.notifier.send(outcome_topic(job_id).encode(), ready)
         tickers = {row["ticker"] for result in results for row in result.receipts}
-        self._fills.observe(tickers, are_short=all(one.are_short for one in results), now_ns=self.context.clock())
+        self._fills.observe(tickers, are_small=all(one.are_small for one in results), now_ns=self.context.clock())
         self._are_paging = bool(tickers) and all(one.are_paging for one in results)
 
     def _commit(self, name: str, written: Sequence[PendingWrite]) -> None:
@@ -107,3 +107,4 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
         if name == TICKS_TABLE:
             TICK_WRITERS.record_fetched_ids(written)
         self.context.counters.add(f"{PAST}.rows", self._tables.commit_series(name, written))
+        self._tables.share_bucket_files_if_many(name, written)

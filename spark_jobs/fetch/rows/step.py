@@ -6,11 +6,12 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 
 from relay.errors import PeerError
 from relay.model.kinds.registry import BOOK
-from relay.model.periods import MINUTE_NS
+from relay.model.periods import DAY_NS
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import EnvelopeError
 from relay.tables.store.batches import FetchBatch, UncommittedFetches
@@ -23,9 +24,11 @@ from spark_jobs.runtime.records import iter_raw_records, quarantine_row, sort_in
 __all__ = ["FetchedRowsParameters", "FetchedRowsResult", "fetched_rows_step"]
 
 _DAMAGED = (ErrorCode.STORAGE, "the table of this kind is damaged; `relay status` says how to restore it")
-_SHORT_NS = 15 * MINUTE_NS
-_SHORT_ROWS = 900
-"""The most time and rows of a short fetch. A full page of an exchange has more rows, and belongs to a long one."""
+_SMALL_ROWS = 900
+"""The most rows that a small fetch has for each day. Files are by day, so its own ones would be tiny.
+
+A full page of a busy market's trades has more rows. A month of funding or of open interest has fewer.
+"""
 _PAGED_RECORDS_MIN = 16
 _PAGE_ROWS_MAX = 5_000
 """A fetch that has logged that many records of at most this size is paging through an API, which takes long."""
@@ -44,7 +47,7 @@ class FetchedRowsResult(NamedTuple):
     written: dict[str, list[PendingWrite]]
     receipts: list[dict[str, Any]]
     quarantine: list[dict[str, Any]]
-    are_short: bool = True
+    are_small: bool = True
     are_paging: bool = True
 
 
@@ -72,14 +75,14 @@ def fetched_rows_step(
     for (kind, ticker, _, _), own in attempts.items():
         refusal: tuple[str, str] | None = _DAMAGED
         if kind in tables:
-            files = shared[kind] if _is_short(own) else None
+            files = shared[kind] if _is_small(own) else None
             refusal = _store_attempt(own, tables[kind], uncommitted[kind, ticker], files, result)
         result.receipts.append(progress_receipt_row(own, refusal=refusal))
     for kind, table in tables.items():
         if table.name in result.written:
             result.written[table.name].append(shared[kind].write())
-    are_short = all(map(_is_short, attempts.values()))
-    return state, result._replace(are_short=are_short, are_paging=all(map(_is_paging, attempts.values())))
+    are_small = all(map(_is_small, attempts.values()))
+    return state, result._replace(are_small=are_small, are_paging=all(map(_is_paging, attempts.values())))
 
 
 def _is_paging(records: Sequence[FetchedRecord]) -> bool:
@@ -88,10 +91,9 @@ def _is_paging(records: Sequence[FetchedRecord]) -> bool:
     return is_under_way and all(len(one.rows) <= _PAGE_ROWS_MAX for one in records)
 
 
-def _is_short(records: Sequence[FetchedRecord]) -> bool:
-    claims: list[Any] = [claim for one in records for claim in (one.message.covered, *one.message.spans)]
-    longest_ns: int = max(claim.end - claim.start for claim in claims)
-    return longest_ns <= _SHORT_NS and sum(len(one.rows) for one in records) <= _SHORT_ROWS
+def _is_small(records: Sequence[FetchedRecord]) -> bool:
+    times = np.concatenate([one.rows["time_ns"].to_numpy() for one in records])
+    return len(times) <= _SMALL_ROWS * max(1, len(np.unique(times // DAY_NS)))
 
 
 def _store_attempt(

@@ -25,21 +25,23 @@ TICKERS = some_tickers(25)
 
 
 class Fetches:
-    def __init__(self, folder):
+    def __init__(self, folder, *, shares_files=True):
         self.world = FeedLog(folder, random.Random(1))
-        open_writable_tables(self.world.settings.tables()).enable_shared_bucket_files("ticks")
+        if shares_files:
+            open_writable_tables(self.world.settings.tables()).enable_shared_bucket_files("ticks")
         self.driven = DrivenJob(lambda: STREAMING_JOBS["past"](self.world.context()))
 
-    def append(self, tickers, first, *, length_ns=10 * SECOND_NS, page=0, is_last=True):
-        """Append an attempt with two trades for each ticker."""
-        ones = np.ones(2, np.int64).tobytes()
+    def append(self, tickers, first, *, count=2, step_ns=SECOND_NS, page=0, is_last=True):
+        """Append an attempt with some trades for each ticker."""
+        ones = np.ones(count, np.int64).tobytes()
+        sides = bytes(count)
         for ticker in tickers:
-            rows = PastRows(ticker=ticker, kind="tick", job_id=f"{ticker}{first}", fetched_at=BASE_NS + DAY_NS)
-            rows.MergeFrom(PastRows(first_number=first, prices=ones, amounts=ones, taker_buys=b"\0\1", is_last=is_last))
+            rows = PastRows(ticker=ticker, kind="tick", job_id=f"{ticker}{first}", fetched_at=BASE_NS + 50 * DAY_NS)
+            rows.MergeFrom(PastRows(first_number=first, prices=ones, amounts=ones, taker_buys=sides, is_last=is_last))
             rows.batch_index = page
-            rows.times = (BASE_NS + np.arange(first, first + 2) * SECOND_NS).tobytes()
+            rows.times = (BASE_NS + np.arange(first, first + count) * step_ns).tobytes()
             rows.covered.start = BASE_NS
-            rows.covered.end = BASE_NS + length_ns
+            rows.covered.end = BASE_NS + (count + 8) * step_ns
             self.world.log.append(PAST_TOPIC, key=ticker.encode(), value=encode_record(rows))
 
     def store(self, tickers, first, **options):
@@ -97,8 +99,19 @@ def test_records_collect_only_while_many_markets_are_filled_together(fetches):
     assert job.linger_ms
     fetches.store(TICKERS[:1], 3)
     assert not job.linger_ms
-    fetches.store(TICKERS, 4, length_ns=DAY_NS)
+    fetches.store(TICKERS, 4, count=1_000, step_ns=1_000)
     assert not job.linger_ms
+
+
+def test_a_sparse_past_of_many_markets_gets_one_file_a_day_once_a_commit_has_written_many(tmp_path):
+    fetches = Fetches(tmp_path, shares_files=False)
+    month = {"count": 3_000, "step_ns": DAY_NS // 100}
+    fetches.store(TICKERS[:12], 0, **month)
+    fetches.store(TICKERS[12:], 0, **month)
+    by_bucket, by_day = (int(one.summary["added-data-files"]) for one in fetches.table().snapshots())
+    assert by_day <= 31 < by_bucket <= 8 * 31
+    assert fetches.numbers() == dict.fromkeys(range(3_000), len(TICKERS))
+    assert fetches.driven.job.linger_ms
 
 
 def test_pages_collect_in_the_driver_only_while_every_fetch_is_long_and_unfinished(fetches):
