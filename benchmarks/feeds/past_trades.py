@@ -27,7 +27,8 @@ class SentTrades:
     A position counts the trades of all markets through all cycles. A rank counts those of one, from that earlier trade.
 
     Attributes:
-        filled: for each market of which a range was fetched, when that first happened by the monotonic clock.
+        filled: for each market of which a range was fetched, when that first happened by the monotonic clock. Markets
+            that never trade are left out: their silence is fetched after a quarter of an hour, which is no first fill.
     """
 
     def __init__(self, messages: Sequence[Message], cycle_s: float) -> None:
@@ -50,7 +51,7 @@ class SentTrades:
         cycles, index = divmod(position, len(self._messages))
         ranks = range(1 + cycles * len(own) + bisect_left(own, index))
         limit = int(query["limit"])
-        if "fromId" in query or "startTime" in query:
+        if own and ("fromId" in query or "startTime" in query):
             self.filled.setdefault(query["symbol"], time.monotonic())
         if "fromId" in query:
             first = int(query["fromId"]) - FIRST_NUMBER
