@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from decimal import Decimal
 from importlib import import_module
 from pathlib import Path
@@ -18,7 +19,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from benchmarks.feeds.declared_mix import DeclaredMix
-from benchmarks.feeds.real_mix import FIRST_NUMBER, Mix, text_of
+from benchmarks.feeds.real_mix import FIRST_NUMBER, Message, Mix, text_of
 from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["CRYPTOFEED_CLASSES", "compressing_us", "cryptofeed_cost"]
@@ -80,11 +81,28 @@ def _cryptofeed_texts(mix: Mix, exchange: str) -> list[bytes]:
     declared = DeclaredMix(exchange)
     seen = Counter[tuple[str, int]]()
     texts = []
-    for message in declared.played(mix.messages):
+    for message in declared.played(list(_without_absent_removals(mix))):
         seen[message.kind, message.market] += 1
         number = FIRST_NUMBER + seen[message.kind, message.market]
-        texts.append(declared.text(message, number, _TIME_MS * MILLISECOND_NS))
+        text = declared.text(message, number, _TIME_MS * MILLISECOND_NS)
+        # Bitstamp sends a trade's numbers twice, and the mix renders only the form that we read.
+        texts.append(text.replace(b'"amount_str"', b'"amount"').replace(b'"price_str"', b'"price"'))
     return texts
+
+
+def _without_absent_removals(mix: Mix) -> Iterator[Message]:
+    """Binance also removes levels that the book lacks. Other exchanges do not, and cryptofeed fails on that."""
+    books = defaultdict[int, list[set[str]]](lambda: [{price for price, _ in side} for side in mix.book])
+    for message in mix.messages:
+        if message.kind != "book":
+            yield message
+            continue
+        fields = {}
+        for name, prices in zip("ba", books[message.market], strict=True):
+            fields[name] = [level for level in message.fields[name] if float(level[1]) or level[0] in prices]
+            prices.difference_update(price for price, _ in fields[name])
+            prices.update(price for price, amount in fields[name] if float(amount))
+        yield message._replace(fields=fields)
 
 
 def cryptofeed_cost(mix: Mix, markets: int, folder: Path, exchange: str = "BINANCE") -> tuple[float, int]:
