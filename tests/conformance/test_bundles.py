@@ -8,7 +8,6 @@ import pytest
 
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.bundles import encode_bundle, unbundle
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.feeds import repairs
 from relay.manager.feeds.engine.repair import RepairQuery
 from relay.manager.feeds.recent_scans import RecentScans
@@ -21,6 +20,7 @@ from spark_jobs.sink import decode, heartbeats
 from spark_jobs.sink.job import SINKS
 from tests.conformance.test_tick_batches import EPOCH, START_NS, TICKERS, batch, table
 from tests.support.feeds.sharded_feeds import append_bundled
+from tests.support.memory_log import MemoryEventLog
 
 KEYS = [ticker.encode() for ticker in TICKERS]
 ROWS = [TickRow(n, START_NS + n, 5, 7, START_NS, START_NS, n, -1, 2, 8, 0) for n in range(1, 61)]

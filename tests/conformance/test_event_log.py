@@ -18,9 +18,9 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
-from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import HELD_MS, RECORD_BYTES_MAX, EventLog, TopicSpec
 from tests.support.feeds.sharded_feeds import append_bundled
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import wait_until
 
 HOUR_MS = 3_600_000

@@ -10,7 +10,6 @@ import pyarrow as pa
 import pytest
 
 from relay.eventlog import TICK_TOPIC, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.feeds.engine.repair import RepairQuery, parse_replay_request
 from relay.manager.feeds.recent_scans import RecentScans
 from relay.manager.feeds.repairs import replay
@@ -31,6 +30,7 @@ from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.period_leases import WantedPeriods
 from spark_jobs.bars.step import BarParameters, bars_step
 from spark_jobs.runtime.records import RECORD_SCHEMA
+from tests.support.memory_log import MemoryEventLog
 from tests.support.stored.sink import decode_ticks
 
 TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE")

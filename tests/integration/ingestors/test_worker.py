@@ -21,7 +21,6 @@ from ingestors.slots.engine.leases import SlotEngine
 from ingestors.slots.worker import Worker
 from relay.errors import RetryableError, SettingsError
 from relay.eventlog import LogPosition, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import parse_iso_ns
@@ -33,6 +32,7 @@ from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport import SocketKind, new_context, open_async_socket
 from tests.support.feeds.ingestors import Bench, batches, bench, covered, rows
 from tests.support.manual_clock import ManualClock
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import eventually, free_port
 
 SPAN = Range(parse_iso_ns("2024-03-05T02:00:00Z"), parse_iso_ns("2024-03-05T08:00:00Z"))

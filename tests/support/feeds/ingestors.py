@@ -29,7 +29,6 @@ from ingestors.fetch.job_runner import JobRunner
 from ingestors.settings import IngestorSettings
 from ingestors.slots.engine.job_state import JobResult
 from relay.eventlog import HISTORY_TOPIC, SYMBOL_TOPIC, EventLog, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, from_wire, union
 from relay.model.tickers import BUILT_IN_EXCHANGES
@@ -37,6 +36,7 @@ from relay.observability import Counters
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2, work_pb2
 from tests.support.exchanges.urls import url_settings
+from tests.support.memory_log import MemoryEventLog
 
 MINUTE_NS = 60 * SECOND_NS
 T0 = 1_700_000_040 * SECOND_NS // MINUTE_NS * MINUTE_NS

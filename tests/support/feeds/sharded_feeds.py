@@ -17,7 +17,6 @@ from ingestors.feeds.forwarder import LogForwarder
 from ingestors.feeds.spill import LogEntry, Spill
 from relay.eventlog import CONTROL_TOPIC, HISTORY_TOPIC, TICK_TOPIC, TRIGGER_TOPIC
 from relay.eventlog.access import read_range
-from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.v1 import market_pb2, trigger_pb2
@@ -33,6 +32,7 @@ from spark_jobs.runtime.stream_job import JobContext
 from spark_jobs.triggers.engine.messages import event_message
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from spark_jobs.triggers.job import TriggersJob
+from tests.support.memory_log import MemoryEventLog
 from tests.support.stored.stream_jobs import DrivenJob
 
 TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE", "SOL/USD.KRAKEN", "XRP/ETH.BINANCE", "ADA/USD.COINBASE")

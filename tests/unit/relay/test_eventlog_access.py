@@ -7,7 +7,7 @@ from itertools import chain, count
 
 from relay.eventlog import TopicSpec, partition_of
 from relay.eventlog.access import read_range
-from relay.eventlog.memory import MemoryEventLog
+from tests.support.memory_log import MemoryEventLog
 
 KEY = b"BTC/USDT.BINANCE"
 

@@ -24,7 +24,6 @@ from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from ingestors.slots.engine.log_watermark import NOT_LOGGED, LoggedPosition
 from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC, LogPosition, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.envelope import decode, encode_record
 from relay.protocol.registry import Channel
@@ -40,6 +39,7 @@ from tests.support.exchanges.stand_in import in_loop
 from tests.support.exchanges.urls import url_settings
 from tests.support.feeds.ingestors import no_jitter
 from tests.support.feeds.live import lift_budget
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import eventually
 
 BTC = "BTC/USDT.BINANCE"

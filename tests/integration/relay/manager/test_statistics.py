@@ -10,10 +10,10 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import TICKER_STATS_TOPIC, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, work_pb2
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import wait_until
 from tests.support.servers.manager import Ingestor, ManagerThread, Relay
 from tests.support.stored.tables import MemoryTables

@@ -12,7 +12,6 @@ import pytest
 
 from relay.errors import RetryableError, StorageError
 from relay.eventlog import CONTROL_TOPIC, TRIGGER_TOPIC, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.commands import SaveTrigger
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.patterns.text import pattern_text
@@ -20,6 +19,7 @@ from relay.protocol.envelope import decode_record, encode, encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2, work_pb2
 from relay.protocol.v1.user_event_pb2 import InboxPage, InboxQuery
 from relay_client import when
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import wait_until
 from tests.support.servers.manager import BTC, Ingestor, ManagerThread, Pusher, Relay
 from tests.support.stored.tables import MemoryTables

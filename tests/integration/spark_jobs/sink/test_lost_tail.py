@@ -8,12 +8,12 @@ import time
 import pytest
 
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, partition_of
-from relay.eventlog.memory import MemoryEventLog
 from relay.model.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.reader import open_tables
 from spark_jobs.run import STREAMING_JOBS
 from tests.support.feeds.sharded_feeds import FeedLog
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import wait_until
 from tests.support.stored.batches import BASE_NS, BTC, MINUTE_NS, batch, record
 from tests.support.stored.stream_jobs import DrivenJob

@@ -1,6 +1,7 @@
 """The jobs' care of the log: retention behind the slowest reader, and a lasting warning about a replaced log."""
 
 import os
+import shutil
 import time
 import uuid
 from contextlib import closing
@@ -10,12 +11,12 @@ import pytest
 from click.testing import CliRunner
 from confluent_kafka.admin import AdminClient
 
+from relay.disk import room
 from relay.disk.budget import Budget
 from relay.disk.usage import occupied_bytes, write_budget
 from relay.eventlog import TICK_TOPIC, TopicSpec, platform_topics
-from relay.eventlog.cursor import LogCursor
+from relay.eventlog.cursor import LogCursor, end_cursor
 from relay.eventlog.kafka import KafkaEventLog
-from relay.eventlog.memory import MemoryEventLog
 from relay.logserver.commands import command
 from relay.observability import Counters
 from relay.tables.writer import open_writable_tables
@@ -25,6 +26,7 @@ from spark_jobs.runtime.state.state_store import StateStore
 from spark_jobs.sink.job import SINKS
 from spark_jobs.upkeep.log_keeper import LogRetentionThread
 from spark_jobs.upkeep.stored_offsets import StoredOffsets, stored_topics
+from tests.support.memory_log import MemoryEventLog
 from tests.support.servers.log_server import RunningLogServer
 from tests.support.stored.lake import lake_in
 
@@ -173,3 +175,71 @@ def test_the_jobs_are_where_the_slowest_table_or_snapshot_is(tmp_path):
     StateStore(str(tmp_path), job="bars").save(snapshot)
     assert stored(TICK_TOPIC) == {0: 5}
     assert StoredOffsets(settings, jobs, memory, lambda: False)(TICK_TOPIC) == {}
+
+
+class TwoDrivers:
+    """A driver has stored all ten trades of the log. A job of another driver has read the first four."""
+
+    def __init__(self, folder, log, prefix, job, *, down_hours):
+        self.log = log
+        self.topic = prefix + TICK_TOPIC
+        log.ensure_topics([TopicSpec(self.topic, 1, 3_600_000)])
+        for _ in range(10):
+            log.append(self.topic, key=b"key", value=b"value").result()
+        identity = log.identity(self.topic)
+        lake = lake_in(folder)
+        tables = open_writable_tables(lake)
+        for kind in SINKS["ticks"]:
+            table = kind.storage.table
+            known = tables.offsets(table, job="ticks", cluster_id=identity.cluster_id, topic_id=identity.topic_id)
+            tables.move_offsets(table, known=known, reached=known.advanced({0: 10}))
+        cursor = end_cursor(log, self.topic, {0: 4})
+        snapshot = JobSnapshot(identity.cluster_id, identity.topic_id, {TICK_TOPIC: cursor}, [])
+        StateStore(str(folder), job=job).save(snapshot)
+        settings = JobSettings(
+            catalog_uri=lake.catalog_uri, warehouse=lake.warehouse, checkpoint_folder=str(folder), topic_prefix=prefix
+        )
+        self.now_ns = time.time_ns() + down_hours * 3_600 * 10**9
+        self.stored = StoredOffsets(settings, ["ticks"], log, lambda: True, clock=lambda: self.now_ns)
+
+    def first_kept(self):
+        self.log.trim(self.topic, lambda: self.stored(self.topic), now_ns=self.now_ns)
+        return self.log.start_offsets(self.topic)[0]
+
+
+@pytest.fixture
+def prefix():
+    return f"{uuid.uuid4().hex}-"
+
+
+@pytest.fixture
+def held_log(embedded, prefix):
+    held = [prefix + TICK_TOPIC]
+    with closing(KafkaEventLog(embedded.bootstrap_servers, client_id="jobs", held_topics=held)) as opened:
+        yield opened
+
+
+@pytest.mark.parametrize("job", ["bars", "triggers"])
+def test_the_log_waits_for_a_job_of_another_driver_until_its_state_is_deleted(tmp_path, held_log, prefix, job):
+    drivers = TwoDrivers(tmp_path, held_log, prefix, job, down_hours=24)
+    assert drivers.first_kept() == 4
+    [warning] = drivers.stored.warnings()
+    assert f"delete {job}-state" in warning
+    shutil.rmtree(tmp_path / f"{job}-state")
+    assert (drivers.first_kept(), drivers.stored.warnings()) == (10, [])
+
+
+def test_the_log_does_not_wait_for_ever_for_a_job_of_another_driver(tmp_path, held_log, prefix):
+    assert TwoDrivers(tmp_path, held_log, prefix, "bars", down_hours=31 * 24).first_kept() == 10
+
+
+def test_the_log_does_not_wait_for_a_job_of_another_driver_that_has_lost_records(tmp_path, held_log, prefix):
+    drivers = TwoDrivers(tmp_path, held_log, prefix, "bars", down_hours=24)
+    held_log.delete_before(drivers.topic, {0: 5})
+    assert drivers.first_kept() == 10
+
+
+def test_a_job_of_another_driver_does_not_fill_the_disk(tmp_path, held_log, prefix, monkeypatch):
+    drivers = TwoDrivers(tmp_path, held_log, prefix, "bars", down_hours=24)
+    monkeypatch.setattr(room, "_free_and_total_bytes", lambda _: (2**29, 2**40))
+    assert drivers.first_kept() == 10

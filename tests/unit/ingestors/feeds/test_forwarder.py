@@ -14,10 +14,10 @@ from ingestors.feeds.spill import LogEntry, Spill
 from relay.errors import RetryableError, StorageError
 from relay.eventlog import LogPosition
 from relay.eventlog.bundles import BUNDLE_BYTES_MAX, unbundle
-from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.spill_folder import transfer_segments
 from relay.observability import Counters
 from relay.protocol.record_batch import encode_record_batch
+from tests.support.memory_log import MemoryEventLog
 
 
 class ScriptedLog(MemoryEventLog):

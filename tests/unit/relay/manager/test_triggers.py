@@ -13,7 +13,6 @@ from relay.access.owners import new_id
 from relay.access.table import AccessTable
 from relay.errors import RetryableError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.model import TriggerState
 from relay.manager.engine.quotas import Quotas
@@ -24,6 +23,7 @@ from relay.protocol.v1 import trigger_pb2
 from relay_client import when
 from relay_client.triggers.flows import Trigger
 from tests.support.keys import Keys
+from tests.support.memory_log import MemoryEventLog
 from tests.support.store_memory import MemoryJobStore
 
 Request, Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck

@@ -13,7 +13,6 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, partition_of
-from relay.eventlog.memory import MemoryEventLog
 from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
@@ -26,6 +25,7 @@ from spark_jobs.fetch.bars.tick_bars import decode_tick_bars, tick_bars_table
 from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import wait_until
 from tests.support.stored.sink import decode_ticks
 from tests.support.stored.stream_jobs import DrivenJob

@@ -6,13 +6,13 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import TopicSpec
-from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.engine.values import TradeBuiltBar
 from spark_jobs.bars.messages import BarKey, key_of, message_of_bar
 from spark_jobs.bars.publisher import BarPublisher, FinalBar
+from tests.support.memory_log import MemoryEventLog
 
 TOPIC = "market-ohlc"
 TICKER = "BTC/USDT.BINANCE"

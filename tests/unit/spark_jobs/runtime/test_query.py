@@ -9,11 +9,11 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC
-from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from spark_jobs.runtime import query
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
+from tests.support.memory_log import MemoryEventLog
 from tests.unit.spark_jobs.runtime.test_runner import OffsetsJob
 
 

@@ -10,12 +10,12 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC
-from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
 from tests.support.feeds.sharded_feeds import append_bundled
+from tests.support.memory_log import MemoryEventLog
 from tests.support.stored.stream_jobs import DrivenJob
 
 

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import TopicSpec, partition_of
 from relay.observability import Counters
 from relay_client.pattern_builder import when
 from spark_jobs.runtime.topic_reader import TopicReader
 from tests.support.feeds.sharded_feeds import TICKERS, check_bars, check_triggers
+from tests.support.memory_log import MemoryEventLog
 from tests.support.seeds import seeds
 from tests.unit.spark_jobs.triggers.worlds import patterns
 

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.v1 import market_pb2, trigger_pb2
@@ -16,6 +15,7 @@ from relay_client.pattern_builder import PatternBuilder
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
 from spark_jobs.triggers.job import TriggersJob
+from tests.support.memory_log import MemoryEventLog
 from tests.support.stored.stream_jobs import DrivenJob
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"

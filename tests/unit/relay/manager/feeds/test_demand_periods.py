@@ -8,7 +8,6 @@ import pytest
 
 from relay.errors import StorageError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import RECORD_BYTES_MAX
 from relay.manager.feeds.engine.demand import DemandTracker, PeriodGrace
 from relay.manager.triggers.control_publisher import ControlPublisher
@@ -17,6 +16,7 @@ from relay.model.tickers import TICKER_BYTES_MAX
 from relay.protocol.envelope import decode_record
 from relay.protocol.topics import ANY_TICKER, NOTIFICATION_PREFIXES
 from relay.protocol.v1 import trigger_pb2, work_pb2
+from tests.support.memory_log import MemoryEventLog
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 

@@ -11,7 +11,6 @@ import pytest
 
 from relay.errors import PeerError, RetryableError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.feeds.engine.repair import parse_replay_request
 from relay.manager.feeds.repairs import RepairService, replay
 from relay.protocol.codes import ErrorCode
@@ -19,6 +18,7 @@ from relay.protocol.envelope import VERSION_FRAME, decode_record, encode
 from relay.protocol.stamps import Stamper
 from relay.protocol.tick_batch import BACKFILL, BATCH_PREFIX, HEADER, ROW
 from relay.protocol.v1 import market_pb2, request_pb2
+from tests.support.memory_log import MemoryEventLog
 from tests.support.processes import wait_until
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from relay.eventlog import HISTORY_TOPIC, platform_topics
-from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.evidence import LogEnds
 from relay.manager.engine.model import Job, JobKind
 from relay.manager.fetches.log_watch import LogEndsPoller
@@ -13,6 +12,7 @@ from relay.manager.fetches.lookups import JobsLookup, TableLookups
 from relay.model.ranges import from_wire, to_wire
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import work_pb2
+from tests.support.memory_log import MemoryEventLog
 from tests.support.stored.tables import MemoryTables
 from tests.unit.relay.manager.world import NOW, SECOND, Notification, World, minutes, request
 
