@@ -24,6 +24,7 @@ MAINTENANCE = "maintenance"
 _LOG = structlog.get_logger(__name__)
 _POLL_S = 5.0
 _FULL_DISK_EVERY_S = 60.0
+_COUNT_FILES_EVERY_S = 30.0
 _OLD_DAYS_AFTER_S = 3_600.0
 """The delay after a start before files of old days are rewritten, so that the jobs catch up with the log first."""
 
@@ -56,7 +57,7 @@ class WorkSchedule:
 class MaintenanceThread:
     """Runs maintenance on a schedule. The first run waits one interval, to keep the start fast.
 
-    A full disk brings the next run forward.
+    A full disk brings the next run forward. A table that gains many files is compacted in between.
     """
 
     def __init__(self, settings: JobSettings, counters: Counters) -> None:
@@ -85,10 +86,14 @@ class MaintenanceThread:
         interval_s = self._settings.maintenance_expiry_seconds
         due_s = time.monotonic() + interval_s
         urgent_s = 0.0
+        count_s = 0.0
         while not self._closing.wait(min(interval_s, _POLL_S)):
             # Release the memory that compaction has freed. Otherwise micro-batches would touch its pages again one by
             # one.
             pa.default_memory_pool().release_unused()
+            if self._settings.maintenance_compaction_seconds and time.monotonic() >= count_s:
+                self._runner.compact_crowded_tables(stopping=self._closing)
+                count_s = time.monotonic() + _COUNT_FILES_EVERY_S
             self._verification.poll(time.time())
             self._recent.poll(time.time_ns(), stopping=self._closing)
             self._assets.poll(time.time_ns(), stopping=self._closing)

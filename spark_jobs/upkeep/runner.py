@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -22,6 +22,7 @@ from relay.errors import RelayError
 from relay.model.periods import SECOND_NS
 from relay.observability import Counters
 from relay.tables.errors import DamagedFileError
+from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.maintenance import (
     Compacted,
@@ -46,6 +47,11 @@ _ROWS_MIN = 250_000
 _ROWS_A_MEBIBYTE = _ROWS_MAX // 32
 """The row limit of a compacted file, per MiB of target size. Compaction needs about 300 bytes of memory a row."""
 _DAMAGED_SHOWN = 3
+_NEW_FILES_MAX = dict.fromkeys(SERIES_TABLES, 1_000) | dict.fromkeys((OHLC_TABLE, COVERAGE_TABLE), 100)
+"""A table that has gained this many files, as in a back-fill, is compacted at once.
+
+Bars and their coverage have no ticker buckets, so a read of one market opens most of their files.
+"""
 _EXPIRED_SNAPSHOTS_MIN = 20
 """On an object store, the fewest old snapshots worth an expiry commit, except in the run that removes orphans."""
 
@@ -81,6 +87,8 @@ class MaintenanceRunner:
         self._lake: TableMaintenance | None = None
         self._retention_warnings: list[str] = []
         self._damaged: dict[str, list[str]] = {}
+        self._fewest_files: dict[str, int] = {}
+        """By table, since its last compaction."""
         counters.add("maintenance.failures", 0)
         counters.add("maintenance.retention.held", 0)
         self._names = resolve_table_names(settings.maintenance_tables)
@@ -120,19 +128,25 @@ class MaintenanceRunner:
             for label, step in steps.items():
                 if stopping.is_set():
                     break
-                try:
-                    step(name, work)
-                except Exception as error:  # noqa: BLE001 - a damaged file must not keep other steps and tables waiting
-                    has_succeeded = False
-                    self._counters.add("maintenance.failures")
-                    code = error.code if isinstance(error, RelayError) else ""
-                    text = f"{type(error).__name__}: {error}"[:500]
-                    _LOG.warning("maintenance_failed", table=name, step=label, error_code=code, error=text)
-                    self.close()
+                has_succeeded &= self._try_step(label, name, partial(step, name, work))
         self._counters.add("maintenance.compactions.ended", int(work.is_compacting))
         self._counters.add("maintenance.turns")
         self._counters.set("maintenance.turn.last_ms", (time.monotonic_ns() - started) // 1_000_000)
         return has_succeeded
+
+    def compact_crowded_tables(self, *, stopping: threading.Event) -> None:
+        """Compact the tables that have gained many files since their last compaction."""
+        if self.is_disk_full():
+            return
+        for name in filter(_NEW_FILES_MAX.__contains__, self._names):
+            # The next run reports a table that cannot be opened.
+            with suppress(RelayError):
+                count = self._open_lake().count_data_files(name)
+                self._fewest_files[name] = min(count, self._fewest_files.get(name, count))
+                if count - self._fewest_files[name] >= _NEW_FILES_MAX[name] and not stopping.is_set():
+                    self._fewest_files[name] = count
+                    compact = partial(self._compact, name, MaintenanceWork(), stopping=stopping)
+                    self._try_step("compaction", name, compact)
 
     def is_disk_full(self) -> bool:
         """Return whether the disk is so full that the feeds have stopped writing, or are about to."""
@@ -165,6 +179,19 @@ class MaintenanceRunner:
         self._lake = None
         if lake is not None:
             lake.close()
+
+    def _try_step(self, label: str, name: str, step: Callable[[], None]) -> bool:
+        """Return whether a step has succeeded. A failure is counted and logged."""
+        try:
+            step()
+        except Exception as error:  # noqa: BLE001 - a damaged file must not keep other steps and tables waiting
+            self._counters.add("maintenance.failures")
+            code = error.code if isinstance(error, RelayError) else ""
+            text = f"{type(error).__name__}: {error}"[:500]
+            _LOG.warning("maintenance_failed", table=name, step=label, error_code=code, error=text)
+            self.close()
+            return False
+        return True
 
     def _apply_deletions(self) -> bool:
         now_ns = int(self._now().timestamp()) * SECOND_NS
@@ -202,6 +229,7 @@ class MaintenanceRunner:
             name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping, now_ns=now_ns
         )
         self._count_compaction(name, done)
+        self._fewest_files[name] = self._open_lake().count_data_files(name)
 
     def _rewrite_old_days(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
         if not work.is_rewriting_old_days:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import heapq
+import sys
 import threading
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import lru_cache, partial
 from itertools import accumulate
@@ -19,7 +21,7 @@ from pyiceberg.types import StringType
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX, INT64_MIN
-from relay.tables.commits.manifests import WindowScheme, live_file_count
+from relay.tables.commits.manifests import WindowScheme, file_name, live_file_count, summaries_in
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.checked_scans import checked_entries
 from relay.tables.iceberg.file_cache import FileCache
@@ -32,10 +34,17 @@ _FILES_MAX = 20_000
 """The most file entries to cache, which take about 12 MiB."""
 _MANIFESTS_MAX = 2_000
 _FILES_AT_ONCE = 4_000
+_SHORT_MANIFEST_BYTES = 32_768
+_SHORT_MANIFEST_FILE_BYTES = 4_096
+"""A manifest is short if it has at most the first size, and the second for each file. Its files have few tickers."""
 
 
 class IndexedFile(NamedTuple):
-    """What a manifest says about a data file. Bounds are inclusive, and those of the ticker may be truncated."""
+    """What a manifest says about a data file. Bounds are inclusive, and those of the ticker may be truncated.
+
+    Attributes:
+        tickers: all of them, in a local file that a few tickers of several buckets share.
+    """
 
     first_ns: int
     last_ns: int
@@ -46,6 +55,7 @@ class IndexedFile(NamedTuple):
     ticker_max: bytes
     buckets: int
     bucket: int
+    tickers: frozenset[str] | None = None
 
     def may_hold(self, ticker: str | None, within: Range) -> bool:
         """Return whether the file may hold rows of a ticker in a range. None means any ticker."""
@@ -53,6 +63,8 @@ class IndexedFile(NamedTuple):
             return False
         if not ticker:
             return True
+        if self.tickers is not None:
+            return ticker in self.tickers
         return (
             self.ticker_min <= ticker.encode() <= self.ticker_max
             and _ticker_bucket(ticker, self.buckets) == self.bucket
@@ -136,6 +148,7 @@ def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     place = next(_partition_field_indexes(table, manifest, "ticker", BucketTransform), None)
     fields = table.specs()
     transform = None if place is None else fields[manifest.partition_spec_id].fields[place].transform
+    tickers = _few_tickers_by_file(table, manifest) if place is None else {}
     found = []
     for entry in checked_entries(manifest, table.io):
         file = entry.data_file
@@ -152,8 +165,28 @@ def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
                 upper.get(ticker_id, b"\xff"),
                 transform.num_buckets if isinstance(transform, BucketTransform) else 1,
                 0 if place is None else file.partition[place],
+                tickers.get(file_name(file)),
             )
         )
+    return found
+
+
+def _few_tickers_by_file(table: Table, manifest: ManifestFile) -> dict[str, frozenset[str]]:
+    """Return the tickers of a short manifest's files. Without them, each read would open all files of a back-fill."""
+    bytes_max = _SHORT_MANIFEST_BYTES + _SHORT_MANIFEST_FILE_BYTES * live_file_count(manifest)
+    if manifest.manifest_length > bytes_max or not is_local(table.location()):
+        return {}
+    listed = defaultdict[str, set[str | None]](set)
+    summaries = summaries_in(manifest, table.io)
+    for name, ticker in zip(summaries["file"].to_pylist(), summaries["ticker"].to_pylist(), strict=True):
+        listed[name].add(ticker)
+    # The files of a commit's days mostly have the same tickers, which are then kept once.
+    kept: dict[frozenset[str], frozenset[str]] = {}
+    found = {}
+    for name, own in listed.items():
+        if None not in own:
+            tickers = frozenset(sys.intern(str(ticker)) for ticker in own)
+            found[name] = kept.setdefault(tickers, tickers)
     return found
 
 

@@ -149,6 +149,13 @@ class TableMaintenance:
         self._damaged[name] |= done.damaged
         return done
 
+    def count_data_files(self, name: str) -> int:
+        """Return the number that the table's newest commit states; 0 if it states none."""
+        with storage_errors(f"opening market.{name}"):
+            table = open_table(self._catalog, name)
+        snapshot = table.current_snapshot() if table is not None else None
+        return int(snapshot.summary.get("total-data-files") or 0) if snapshot and snapshot.summary else 0
+
     def damaged_files(self, name: str) -> list[FileVerdict]:
         """Return the files that were found damaged or lost, and have been neither restored nor set aside since."""
         if not self._damaged[name]:

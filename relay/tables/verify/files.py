@@ -12,6 +12,7 @@ from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import Table
 
 from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, intersect, subtract
 from relay.tables.catalog import TableSettings, open_table, storage_errors
 from relay.tables.check_results import CheckResult, Difference
@@ -54,9 +55,10 @@ def check_data_files(table: Table | None, kind: Kind, tickers: Sequence[str], wi
 
 
 def may_have_rows(settings: TableSettings, within: Range) -> bool:
-    """Return whether any data kind may have files in some whole days. Only the lists of manifests are read."""
+    """Return whether any kind with a feed may have files in some whole days. Only the lists of manifests are read."""
     with closing(FollowedCatalog(settings)) as catalog, storage_errors("opening the tables"):
-        tables = filter(None, (open_table(catalog.current(), name) for name in SERIES_TABLES))
+        names = (kind.storage.table for kind in KINDS.values() if not kind.no_feed)
+        tables = filter(None, (open_table(catalog.current(), name) for name in names if name in SERIES_TABLES))
         return any(manifest_may_overlap(table, one, within) for table in tables for one in head_manifests(table))
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from relay.eventlog import PAST_TOPIC
 from relay.model.periods import DAY_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.catalog import existing_table, open_catalog
@@ -112,6 +113,17 @@ def test_a_sparse_past_of_many_markets_gets_one_file_a_day_once_a_commit_has_wri
     assert by_day <= 31 < by_bucket <= 8 * 31
     assert fetches.numbers() == dict.fromkeys(range(3_000), len(TICKERS))
     assert fetches.driven.job.linger_ms
+
+
+def test_a_read_opens_only_the_shared_files_that_hold_its_market(fetches):
+    for first in range(3):
+        fetches.store(TICKERS[first::3], 1)
+    snapshot = open_writable_tables(fetches.world.settings.tables()).version("ticks").snapshot()
+    within = Range(BASE_NS, BASE_NS + DAY_NS)
+    assert len(snapshot.files(within)) == 3
+    for ticker in TICKERS:
+        assert len(snapshot.locations(ticker, within)) == 1
+        assert snapshot.read(ticker, within)["trade_number"].to_pylist() == [1, 2]
 
 
 def test_pages_collect_in_the_driver_only_while_every_fetch_is_long_and_unfinished(fetches):

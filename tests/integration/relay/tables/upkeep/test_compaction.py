@@ -26,6 +26,7 @@ from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance_service import maintain_once
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.upkeep import runner
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
 from tests.support.processes import Process, wait_until
 from tests.support.stored.lake import DAY_NS, FIRST_DAY_NS, add_ticks, bars, contents, files_on_disk, lake_in
@@ -100,6 +101,20 @@ def test_rows_are_sorted_so_that_a_ticker_lies_together(settings):
     assert len(files(settings, OHLC_TABLE)) == 1
     rows = open_table(open_catalog(settings), OHLC_TABLE).scan().to_arrow()
     assert rows["ticker"].to_pylist() == ["A/USDT.BINANCE"] * 6 + ["B/USDT.BINANCE"] * 6
+
+
+def test_a_table_that_has_gained_many_files_is_compacted_before_its_turn(settings, tmp_path, monkeypatch):
+    monkeypatch.setitem(runner._NEW_FILES_MAX, OHLC_TABLE, 6)
+    tables = open_writable_tables(settings)
+    turns = MaintenanceRunner(job_settings(tmp_path), Counters())
+    counts = []
+    for minute in range(13):
+        turns.compact_crowded_tables(stopping=threading.Event())
+        counts.append(len(files(settings, OHLC_TABLE)))
+        tables.merge_bars(bars(range(minute, minute + 1)), reached=HISTORY, batch_id=minute)
+    turns.close()
+    assert counts == [0, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5, 6, 1]
+    assert len(contents(settings, OHLC_TABLE, key=OHLC_KEY)) == 13
 
 
 def test_nothing_to_do_commits_nothing(settings):
