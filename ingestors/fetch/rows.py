@@ -98,7 +98,8 @@ class PastFetch(FetchAttempt):
         if failure is not None and not any(plan.ranges for plan in plans):
             raise failure
         costs = [plan.cost for plan in plans if plan.rows or plan.ranges] or [plan.cost for plan in plans[-1:]]
-        return JobResult(True, sum(plan.rows for plan in plans), message="; ".join(costs))
+        file_count = sum(plan.file_count for plan in plans)
+        return JobResult(True, sum(plan.rows for plan in plans), message="; ".join(costs), file_count=file_count)
 
     async def _fetch(self, sources: Sequence[PastSource], task: PastTask) -> JobResult:
         lacks: list[Lack] = []

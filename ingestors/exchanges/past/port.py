@@ -83,12 +83,14 @@ class PastPlan(NamedTuple):
         rows, cost: the expected number of rows (0 if unknown until the files are read), and a description of the rows,
             files and requests for the user.
         run: emits the rows.
+        file_count: the archive files that it reads, for which a client allows more time.
     """
 
     ranges: Sequence[Range]
     rows: int
     cost: str
     run: Callable[[], Awaitable[Lack | None]]
+    file_count: int = 0
 
 
 class PastSource(Protocol):

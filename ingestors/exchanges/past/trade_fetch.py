@@ -78,7 +78,8 @@ class TradesFetch:
         pieces = await self._locate(ranges)
         cost = _describe_fetch_cost(self._exchange.name, pieces, self._past.advice)
         count = sum(piece.trades for piece in pieces)
-        return PastPlan([piece.within for piece in pieces], count, cost, partial(self._run, pieces))
+        file_count = sum(len(piece.files) for piece in pieces)
+        return PastPlan([piece.within for piece in pieces], count, cost, partial(self._run, pieces), file_count)
 
     async def _run(self, pieces: Sequence[_TradeRangePlan]) -> Lack | None:
         for piece in pieces:

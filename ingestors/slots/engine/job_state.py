@@ -49,6 +49,7 @@ class JobResult:
     bar: market_pb2.OHLC | None = None
     expected_ns: int = 0
     cut: work_pb2.FeedCut | None = None
+    file_count: int = 0
 
 
 @dataclass(frozen=True, slots=True)

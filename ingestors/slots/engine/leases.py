@@ -300,6 +300,7 @@ class SlotEngine:
             rows=result.rows,
             bar=result.bar,
             expected_at=result.expected_ns,
+            file_count=result.file_count,
         )
         return self._finish_job(key, message, now_ns)
 

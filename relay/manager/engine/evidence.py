@@ -104,6 +104,7 @@ class JobEvidence:
         provisional: the part of ``covered`` that the exchange may still change. It counts only for this job.
         settles_ns: when the exchange can no longer change the provisional part.
         bar: what the ingestor answered to a request for the running bar.
+        file_count: the archive files that the ingestor has counted for the cost of a fetch.
     """
 
     job_id: str
@@ -120,6 +121,7 @@ class JobEvidence:
     provisional: tuple[Range, ...] = ()
     settles_ns: int = 0
     bar: market_pb2.OHLC | None = None
+    file_count: int = 0
 
 
 def is_transient(error_code: str) -> bool:

@@ -75,6 +75,7 @@ class RecordFetch:
 
     Attributes:
         rows: how many the exchange should have in the ranges.
+        file_count: how many archive files the fetch reads.
     """
 
     ticker: str
@@ -83,6 +84,7 @@ class RecordFetch:
     rows: int
     cost: str
     warning: str = ""
+    file_count: int = 0
 
 
 def estimate_fetch_cost(
@@ -127,7 +129,8 @@ def estimate_fetch_cost(
     text = f"{count:,} {noun} in {len(ends)} ranges"
     if len(ends) == 1 or not count:
         text = "; ".join(dict.fromkeys(end.cost for end in ends))
-    return RecordFetch(ticker, kind.name, tuple(ranges), count, text)
+    file_count = sum(end.file_count for end in ends)
+    return RecordFetch(ticker, kind.name, tuple(ranges), count, text, file_count=file_count)
 
 
 def fetch_rows(
@@ -164,7 +167,7 @@ def fetch_rows(
 
     wanted_ns = length_ns(cost.ranges)
     default_s = context.settings.history_timeout_seconds + cost.rows / _SLOWEST_ROWS_PER_SECOND
-    if "archive file" in cost.cost:
+    if cost.file_count:
         default_s += _SLOWEST_FILE_SECONDS * (len(cost.ranges) + wanted_ns // DAY_NS)
     deadline = Deadline(seconds("timeout", timeout_s, default_s) - (time.monotonic() - began))
     run = RequestRun(

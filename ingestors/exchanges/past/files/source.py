@@ -110,7 +110,8 @@ class FileSource:
         taken = [file for file in ended if not self.api_ns or self._ranges_served_by_file(file, served)]
         cost = f"{self.noun} from {task.exchange.name}, in {counted(len(taken), 'archive file')}"
         fetch = _FileFetchAttempt(self, task, served if self.api_ns else ranges, now_ns)
-        return PastPlan(served, 0, cost, partial(fetch.run, taken, [one for one in touched if one not in ended]))
+        run = partial(fetch.run, taken, [one for one in touched if one not in ended])
+        return PastPlan(served, 0, cost, run, len(taken))
 
     async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> FileSource | None:
         """Return this source for an unlisted market if a probe of some files finds one, otherwise None."""

@@ -259,12 +259,20 @@ class JobTable:
         ]
 
     def delivered(
-        self, job: Job, *, rows: int = 0, notice: str = "", bar: market_pb2.OHLC | None = None, now_ns: int
+        self,
+        job: Job,
+        *,
+        rows: int = 0,
+        notice: str = "",
+        bar: market_pb2.OHLC | None = None,
+        file_count: int = 0,
+        now_ns: int,
     ) -> list[Command]:
         """Record that an attempt has logged everything. The deadline is suspended while the history job stores it."""
         if job.ends_on_completion:
             job = replace(job, progress_rows=rows, error_message=notice[:500])
-            return self._end(job, JobEvidence(job.job_id, job.attempt, (), bars=rows, bar=bar), now_ns=now_ns)
+            evidence = JobEvidence(job.job_id, job.attempt, (), bars=rows, bar=bar, file_count=file_count)
+            return self._end(job, evidence, now_ns=now_ns)
         self.mark(job.job_id, is_urgent=True)
         if job.kind is JobKind.PAST:
             # The Spark job ``past`` stores these rows. The history job's progress cannot show their loss, so they keep

@@ -86,7 +86,14 @@ class FetchLeases(LeaseOwner):
             bar = message.bar if message.HasField("bar") else None
             if job.kind is JobKind.SYMBOLS:
                 job = replace(job, partial_code=message.error_code[:NAME_BYTES_MAX])
-            return self._table.delivered(job, rows=message.rows, notice=message.error_message, bar=bar, now_ns=now_ns)
+            return self._table.delivered(
+                job,
+                rows=message.rows,
+                notice=message.error_message,
+                bar=bar,
+                file_count=message.file_count,
+                now_ns=now_ns,
+            )
         return self._on_attempt_failed(job, message, now_ns=now_ns)
 
     def on_rejected(self, name: str, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:

@@ -25,6 +25,7 @@ def build_outcome(job: Job, request: HistoryRequest, evidence: JobEvidence, *, n
     notification.error_code = code
     if job.kind is JobKind.PAST_COST and not code:
         notification.cost = text
+        notification.file_count = evidence.file_count
     else:
         notification.error_message = text
     notification.row_count = evidence.bars

@@ -45,7 +45,7 @@ def with_lines(change):
 @pytest.mark.parametrize("ticker", [BYBIT, "ETH/USDT.BYBIT"])
 def test_books_across_midnight_equal_the_exchanges_and_name_their_source(lake, ticker):
     cost = lake.fetch_missing(ticker, "book", AROUND, type=DataRequest.PAST_COST)
-    assert cost.message == "books from BYBIT, in 2 archive files"
+    assert (cost.message, cost.file_count) == ("books from BYBIT, in 2 archive files", 2)
     result = lake.fetch_missing(ticker, "book", AROUND)
     assert (result.success, result.code) == (True, "")
     lake.check_books(ticker, steps(AROUND))

@@ -220,7 +220,8 @@ def test_a_file_with_another_checksum_is_not_used_and_a_month_falls_back_to_its_
     exchange.change = lambda date, lines: (
         [line.replace("True,", "False,") for line in lines] if date in exchange.checksums else lines
     )
-    assert "1 archive file" in lake.fetch(exchange, month, kind=DataRequest.PAST_COST).message
+    cost = lake.fetch(exchange, month, kind=DataRequest.PAST_COST)
+    assert ("1 archive file" in cost.message, cost.file_count) == (True, 1)
     assert not exchange.count(".zip")
     lake.fetch(exchange, month, stream="aggTrade")
     assert lake.trades() == inside(trades, month)

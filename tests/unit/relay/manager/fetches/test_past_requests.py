@@ -61,6 +61,10 @@ def test_the_cost_has_a_field_and_only_a_released_client_gets_it_as_the_error_me
     assert (found.row_count, found.cost, found.error_code, found.error_message) == (5, "5 trades", "", message)
 
 
+def test_the_cost_counts_the_archive_files():
+    assert answer(*submitted("PAST_COST", "book"), JobEvidence("j", 1, (), file_count=2)).file_count == 2
+
+
 def test_missing_funding_is_no_failure_for_a_released_client():
     evidence = JobEvidence("j", 1, (Range(START, END - 5),), bars=3)
     old = answer(*submitted("FUNDING"), evidence)
