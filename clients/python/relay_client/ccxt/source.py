@@ -8,6 +8,7 @@ from collections import Counter
 from contextlib import suppress
 from decimal import Decimal
 from itertools import takewhile
+from math import inf
 from typing import Any
 
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
@@ -15,6 +16,7 @@ from relay.model.lives import OUTSIDE_LIFE
 from relay.model.periods import DAY_NS, MILLISECOND_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.times import TIME_NS_MIN
 from relay.protocol.codes import ErrorCode
+from relay.tables.time_limits import time_left_s, time_limit, time_limit_s
 from relay_client.ccxt.feeds import KEPT_ROWS, Feeds, WatchedTopic
 from relay_client.ccxt.rows import candle_row, market_row, price_candle_row, statistics_row, trade_row
 from relay_client.client import Client
@@ -34,7 +36,12 @@ _ERRORS = {
     ErrorCode.MAINTENANCE: "OnMaintenance",
 }
 _FETCH_TIMEOUT_S = 120
-"""The timeout for fetching history. Rows pass through the log and the tables, which may exceed ccxt's timeout."""
+"""The timeout of each fetch of a program that has left ccxt's timeout at its default.
+
+Rows pass through the log and the tables, so that default would fail programs that work with the exchange.
+"""
+_CCXT_DEFAULT_TIMEOUT_S = 10
+_FETCHING_CALLS = ("candles", "trades", "funding", "price_candles", "ticker_now")
 _START_S = 30
 _WATCH_WAIT_S = 1.0
 _POLL_S = 0.1
@@ -90,7 +97,8 @@ class RelaySource:
                 "derivative": self._derivative,
                 "watch": self._watch,
             }
-            with failing_fast():
+            is_limited = call in _FETCHING_CALLS and timeout_s != _CCXT_DEFAULT_TIMEOUT_S
+            with failing_fast(), time_limit(timeout_s if is_limited else inf):
                 return {"result": calls[call](now_ns, **asked)}
         except RelayError as error:
             return {"error": _error_name(error), "text": str(error)}
@@ -157,7 +165,7 @@ class RelaySource:
             period=period,
             limit=None if since is None else limit,
             running=is_running,
-            timeout=_FETCH_TIMEOUT_S,
+            timeout=_fetch_timeout_s(),
         )
         reach_ns = round(bars[-1].start.timestamp()) * SECOND_NS if len(bars) >= limit else running_ns
         has_hole = any(span.start_ns < reach_ns for span in bars.missing)
@@ -250,7 +258,7 @@ class RelaySource:
 
     def _stored_trades(self, ticker: str, start_ns: int, end_ns: int, limit: int | None) -> list[Any]:
         found = self._client.ticks(
-            ticker, start=start_ns, end=end_ns, unit="ns", limit=limit, fetch=True, timeout=_FETCH_TIMEOUT_S
+            ticker, start=start_ns, end=end_ns, unit="ns", limit=limit, fetch=True, timeout=_fetch_timeout_s()
         )
         if _is_failure(found.warning) and found.missing:
             raise RetryableError(f"trades of {ticker} are missing: {found.warning}")
@@ -278,7 +286,7 @@ class RelaySource:
     def _fetch_funding_rates(self, ticker: str, start_ns: int, end_ns: int) -> list[Any]:
         if start_ns >= end_ns:
             return []
-        found = self._client.funding(ticker, start=start_ns, end=end_ns, unit="ns", timeout=_FETCH_TIMEOUT_S)
+        found = self._client.funding(ticker, start=start_ns, end=end_ns, unit="ns", timeout=_fetch_timeout_s())
         # The time before the first settlement, and a pause between two, are reported as NO_DATA.
         if found.missing and _is_failure(found.warning, ErrorCode.NO_DATA):
             raise RetryableError(f"funding rates of {ticker} are missing: {found.warning}")
@@ -309,7 +317,7 @@ class RelaySource:
             stop_ns = min(end_ns, start_ns + (limit - len(rows)) * period_ns)
             if needs_newest and stop_ns > settled_ns:
                 raise PeerError("the newest candles are not stored yet", code=ErrorCode.NOT_IMPLEMENTED)
-            found = read(ticker, period=period, start=start_ns, end=stop_ns, unit="ns", timeout=_FETCH_TIMEOUT_S)
+            found = read(ticker, period=period, start=start_ns, end=stop_ns, unit="ns", timeout=_fetch_timeout_s())
             if found.missing and needs_newest:
                 raise PeerError(f"{kind} candles are missing: {found.warning}", code=ErrorCode.NOT_IMPLEMENTED)
             if found.missing and _is_failure(found.warning):
@@ -390,8 +398,16 @@ class RelaySource:
         feed = self._feeds.get(topic, timeout_s=_START_S)
         with self._feeds.changed:
             while not feed.is_current(start_timeout_s):
+                if not time_left_s():
+                    raise RetryableError(f"the feed of {topic} is still starting; try again", code=ErrorCode.TIMEOUT)
                 self._feeds.changed.wait(_POLL_S)
         return feed
+
+
+def _fetch_timeout_s() -> float:
+    """Return the timeout of one fetch. The call's time limit, if it has one, also bounds all its fetches together."""
+    limit_s = time_limit_s()
+    return _FETCH_TIMEOUT_S if limit_s == inf else limit_s
 
 
 def _is_failure(warning: str, *harmless: str) -> bool:
