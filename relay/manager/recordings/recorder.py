@@ -170,7 +170,7 @@ class Recorder:
         self._change_notices = ChangeNotices()
         self._maybe_delisted: set[str] = set()
         self._looked_up: set[str] = set()
-        self._lost_time = LostTimeNotifier(reconciler.interruptions)
+        self._lost_time = LostTimeNotifier(reconciler.interruptions, recordings.entries.values())
         self._losses_due_ns = 0
         self._unsaved: set[str] = set()
         self._are_listings_unchecked = False
@@ -279,6 +279,7 @@ class Recorder:
         if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
             self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
             events += self._lost_time.check(entries, now_ns, compared_ns=self._reconciler.compared_ns)
+            self._unsaved |= self._lost_time.causes.update_recordings(entries.values())
         self._unsaved |= {key for key, entry in entries.items() if _notification_state(entry) != before[key]}
         for event in events:
             details = event.payload.decode()
@@ -353,6 +354,7 @@ class Recorder:
                 reply.next_offset = request.offset + index if request.action == RecordingRequest.LIST else 0
                 break
             reply.states.append(self.health.state(entry, now_ns))
+            reply.states[-1].recording.ClearField("faults")
             reply.states[-1].holes.CopyFrom(self._reconciler.holes_of(entry))
             size += reply.states[-1].ByteSize()
         return reply

@@ -60,3 +60,5 @@ def carry_over_state(new: Recording, old: Recording) -> None:
     new.added_at = old.added_at
     new.stalled_since = old.stalled_since
     new.losses_told_until = old.losses_told_until
+    new.ClearField("faults")
+    new.faults.extend(old.faults)

@@ -82,13 +82,16 @@ class LostTimeNotifier:
 
     Args:
         interruptions: returns the holes of an entry's feeds that end after a time.
+        entries: the recordings at the manager's start.
     """
 
-    def __init__(self, interruptions: Callable[[RecordingEntry, int], _Holes]) -> None:
+    def __init__(
+        self, interruptions: Callable[[RecordingEntry, int], _Holes], entries: Iterable[RecordingEntry] = ()
+    ) -> None:
         self._interruptions = interruptions
         self._reported: dict[str, _ReportedLosses] = {}
         self._pacers: dict[str, LossNoticeThrottle] = {}
-        self.causes = LossCauses()
+        self.causes = LossCauses(entries)
 
     def check(self, entries: Mapping[str, RecordingEntry], now_ns: int, *, compared_ns: int) -> list[UserEvent]:
         """Return an event for each recording with new losses. The holes are known up to ``compared_ns``."""

@@ -167,6 +167,54 @@ def test_a_loss_that_was_not_told_before_a_crash_is_told_after_it():
     assert [one["seconds"] for one in owner.wait(300)] == [20]
 
 
+@pytest.mark.parametrize("restarts", [1, 2])
+def test_the_cause_of_a_loss_outlives_the_manager(restarts):
+    owner = Owner()
+    owner.wait(300)
+    owner.wait(60, "no connection")
+    owner.lose(BTC, 60)
+    owner.lose(ETH, 60)
+    for _ in range(restarts):
+        assert owner.wait(30) == []
+        owner.ask("ADD", "*/USDT.BINANCE", kinds=["book"])
+        owner.restart()
+    assert [one["cause"] for one in owner.wait(300)] == ["no connection"]
+    assert not owner.ask("LIST").states[0].recording.faults
+
+
+def test_a_restart_at_the_end_of_an_outage_is_not_its_cause():
+    owner = Owner()
+    owner.wait(300)
+    owner.wait(1_800, "no connection")
+    owner.restart()
+    owner.wait(20, "no connection")
+    owner.lose(BTC, 1_820)
+    assert [one["cause"] for one in owner.wait(300) if "cause" in one] == ["no connection"]
+
+
+def test_a_short_fault_before_a_long_stop_is_not_its_cause_even_after_another_restart():
+    owner = Owner()
+    owner.wait(300)
+    owner.wait(60, "no connection")
+    owner.now_ns += DAY
+    owner.restart()
+    owner.wait(10, "no connection")
+    owner.lose(BTC, 86_470)
+    owner.wait(50)
+    owner.restart()
+    assert [one["cause"] for one in owner.wait(300)] == ["the platform or its manager was stopped or paused"]
+
+
+def test_a_long_outage_is_stored_ever_less_often():
+    owner = Owner()
+    owner.wait(3_600, "no connection")
+    stored = set()
+    for _ in range(60):
+        owner.wait(60, "no connection")
+        stored.add(owner.store.load().recordings[0].SerializeToString())
+    assert 1 < len(stored) < 10
+
+
 @pytest.mark.parametrize("has_restart", [False, True])
 def test_an_outage_of_series_that_take_turns_is_one_notice(monkeypatch, has_restart):
     monkeypatch.setattr("relay.manager.recordings.engine.reconciler._TAILS_MIN", 1)
