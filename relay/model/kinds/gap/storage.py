@@ -26,7 +26,7 @@ _COLUMNS = pa.schema(
         required("log_offset", pa.int64()),
     ]
 )
-"""The feeds' gap messages in log order; the last one gives a gap's current state."""
+"""The feeds' gap messages in log order; ``relay.model.gaps`` says which of them close a gap."""
 
 
 def _to_row(gap: market_pb2.Gap) -> dict[str, Any]:

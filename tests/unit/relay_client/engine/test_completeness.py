@@ -120,6 +120,18 @@ def test_a_gap_whose_trades_were_imported_or_lie_elsewhere_does_not_count():
     assert (report.is_complete, report.gaps) == (True, ())
 
 
+def test_the_successor_of_a_killed_ingestor_closes_its_gap_under_other_ids():
+    resumed = [said("OPEN", 44, None), said("OPEN", 44, 59), said("FILLED", 44, 43), said("FILLED", 44, 59)]
+    assert spans(said("OPEN", 46, 47), *resumed) == []
+
+
+def test_a_gap_that_a_killed_ingestor_has_filled_is_not_open_beside_missing_time():
+    killed = [said("OPEN", 3, 4, 100, 300), said("OPEN", 6, None, 300)]
+    gaps = unfilled_gaps([*killed, said("UNFILLABLE", 6, 8, 300, 600)])
+    report = judged([Run(2, 5, 100, 300), trade(9, 600)], neighbors=[trade(1, -1), trade(10, 1_000)], gaps=gaps)
+    assert [(gap.state, gap.first) for gap in report.gaps] == [("UNFILLABLE", 6)]
+
+
 def test_only_the_time_before_the_first_recording_and_the_last_seconds_are_no_loss():
     began, runs = KnownGap("UNFILLABLE", "DISCONNECT", None, 41, 0, 600), [Run(42, 44, 600, 900)]
     first_day = judged(runs, neighbors=[trade(45, 1_000)], gaps=[began])

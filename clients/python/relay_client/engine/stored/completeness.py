@@ -5,9 +5,11 @@ The last message about a gap gives its state (``proto/spec/0008-live.md``).
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
+from operator import attrgetter
 
 from relay.model.evidence import LOCAL_NUMBERS, Run, instant_end_ns, joined
 from relay.model.id_series import series_base
@@ -83,6 +85,8 @@ def measure_completeness(
         unproved = union([*unproved, *incomplete])
     times = IntervalSet((part.start_ns, part.end_ns - 1) for part in unproved)
     touching = [gap for gap in gaps if times.present(gap.from_ns, _gap_end_ns(gap, span))]
+    # An ingestor that is killed after it has filled a gap may never say so.
+    touching = [gap for gap in touching if not _is_stored(gap, around)]
     first, last = (runs[0].first, runs[-1].last) if runs else (None, None)
     inside = [run for run in around if runs and run.last >= runs[0].first and run.first <= runs[-1].last]
     stored = unnumbered + sum(run.last - run.first + 1 for run in runs)
@@ -131,6 +135,14 @@ def _add_open_ended_gap(open_gaps: list[KnownGap], message: KnownGap) -> list[Kn
     behind = [gap.from_ns for gap in open_gaps if gap.ids.first >= message.ids.first]
     started = replace(message, from_ns=min([message.from_ns or max(behind, default=0), *behind]))
     return [*(gap for gap in open_gaps if not message.ids.replaces(gap.ids)), started]
+
+
+def _is_stored(gap: KnownGap, runs: Sequence[Run]) -> bool:
+    """Return whether one of some ascending runs has all the trades of a gap."""
+    if gap.first is None or gap.last is None:
+        return False
+    place = bisect_right(runs, gap.first, key=attrgetter("first")) - 1
+    return place >= 0 and gap.first <= gap.last <= runs[place].last
 
 
 def _gap_end_ns(gap: KnownGap, span: Range) -> int:
