@@ -13,7 +13,6 @@ from rich.filesize import decimal
 from relay.disk.usage import DiskState, disk_state
 from relay.errors import RelayError
 from relay.model.contracts import is_contract
-from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_SECONDS, SECOND_NS, align_down_ns
 from relay.model.ranges import Range
 from relay.observability.hosts import is_loopback
@@ -21,7 +20,7 @@ from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
 from relay_client.client import Client
 from relay_client.common.flow import run
-from relay_client.engine.disk_estimate import Estimate, EstimatedSeries, estimates
+from relay_client.engine.disk_estimate import BYTES_PER_TRADE, Estimate, EstimatedSeries, EstimateSource, estimates
 from relay_client.values.recording import Recording
 
 __all__ = ["estimate_lines"]
@@ -57,7 +56,7 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
     running = _recorded_series(before)
     # If the disk's growth has been measured, add only the new series: the measurement includes the running ones.
     added = wanted if disk.growth_bytes_per_day is None else wanted - running
-    is_whole = added <= found.keys() and (disk.growth_bytes_per_day is not None or running <= wanted)
+    is_whole = _is_well_estimated(added, found) and (disk.growth_bytes_per_day is not None or running <= wanted)
     daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _bytes_per_day(found, added)
     days_text = _format_days_until_full(disk.room_bytes - past_bytes, daily_bytes, is_whole)
     yield f"disk: room for {decimal(disk.room_bytes)}; {days_text}"
@@ -89,7 +88,7 @@ def _estimate_growth(
     except RelayError as error:
         failures.append(f"what is stored ({error.code})")
     measured = estimates(wanted, stored, within, {})
-    unmeasured = {one.ticker for one in wanted if one.kind == TICK.name and one not in measured}
+    unmeasured = {one.ticker for one in wanted if one.kind in BYTES_PER_TRADE and one not in measured}
     return estimates(wanted, stored, within, _trades_per_day(client, unmeasured, failures))
 
 
@@ -108,7 +107,8 @@ def _growth_lines(wanted: Collection[EstimatedSeries], found: Mapping[EstimatedS
     if not found:
         total = "unknown"
     else:
-        total = f"{'about' if len(found) == len(wanted) else 'at least'} {decimal(_bytes_per_day(found, wanted))} a day"
+        bound = "about" if _is_well_estimated(wanted, found) else "at least"
+        total = f"{bound} {decimal(_bytes_per_day(found, wanted))} a day"
     yield f"growth of the tables: {total}"
     groups: dict[tuple[str, str], list[EstimatedSeries]] = {}
     for one in wanted:
@@ -120,6 +120,11 @@ def _growth_lines(wanted: Collection[EstimatedSeries], found: Mapping[EstimatedS
             yield f"  {what}: {decimal(_bytes_per_day(found, members))} a day, {basis}"
         else:
             yield f"  {what}: unknown until ten minutes are stored; docs/sizing.md has typical figures"
+
+
+def _is_well_estimated(series: Iterable[EstimatedSeries], found: Mapping[EstimatedSeries, Estimate]) -> bool:
+    """A guess is for the busiest markets, which have the fewest bytes for each trade, so it counts as a lower bound."""
+    return all(one in found and found[one].basis is not EstimateSource.TYPICAL for one in series)
 
 
 def _bytes_per_day(found: Mapping[EstimatedSeries, Estimate], series: Iterable[EstimatedSeries]) -> int:

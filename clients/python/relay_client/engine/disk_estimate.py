@@ -7,20 +7,25 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from relay.model.kinds.registry import TICK
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.periods import DAY_SECONDS
 from relay.model.ranges import Range, intersect, length_ns
 
 if TYPE_CHECKING:
     from relay.tables.port import StoredSeries
 
-__all__ = ["Estimate", "EstimateSource", "EstimatedSeries", "estimates"]
+__all__ = ["BYTES_PER_TRADE", "Estimate", "EstimateSource", "EstimatedSeries", "estimates"]
+
 
 _MEASURED_NS_MIN = 600 * 10**9
 """The least stored time to extrapolate from. For less, file overhead dominates the size."""
-_TRADE_BYTES = 17
 _BAR_BYTES = 24
 """Stored bytes per row, measured on real data; docs/sizing.md has the figures."""
+BYTES_PER_TRADE = {TICK.name: 17, QUOTE.name: 50, BOOK.name: 60}
+"""By kind, the stored bytes for each trade of a market, measured on Binance's BTC/USDT.
+
+Quieter markets have up to tens of times as many quotes and changed levels for each trade.
+"""
 
 
 class EstimatedSeries(NamedTuple):
@@ -36,6 +41,7 @@ class EstimateSource(StrEnum):
 
     STORED = "measured on what is stored"
     TRADE_COUNT = "from the exchange's count of trades in 24 hours"
+    TYPICAL = "a guess from the count of trades, which is low for quiet markets"
     PERIOD = "from the number of bars"
 
 
@@ -52,7 +58,7 @@ def estimates(
 ) -> dict[EstimatedSeries, Estimate]:
     """Return an estimate for each series that has data to base it on.
 
-    One market is never estimated from another, since they differ a thousandfold.
+    Each estimate scales with the market's own activity, since markets differ a thousandfold.
 
     Args:
         stored: the inventory of the time ``within``.
@@ -65,8 +71,9 @@ def estimates(
             found[series] = Estimate(_BAR_BYTES * DAY_SECONDS // series.period_seconds, EstimateSource.PERIOD)
         elif series in known and (measured := _measured_bytes_per_day(known[series], within)) is not None:
             found[series] = Estimate(measured, EstimateSource.STORED)
-        elif series.kind == TICK.name and series.ticker in trades_per_day:
-            found[series] = Estimate(_TRADE_BYTES * trades_per_day[series.ticker], EstimateSource.TRADE_COUNT)
+        elif series.kind in BYTES_PER_TRADE and series.ticker in trades_per_day:
+            basis = EstimateSource.TRADE_COUNT if series.kind == TICK.name else EstimateSource.TYPICAL
+            found[series] = Estimate(BYTES_PER_TRADE[series.kind] * trades_per_day[series.ticker], basis)
     return found
 
 

@@ -100,13 +100,25 @@ def test_bytes_a_day_come_from_the_proved_time_or_the_count_of_trades(relay):
     ]
 
 
+def test_quotes_and_books_are_guessed_from_the_count_of_trades_until_they_are_measured(relay):
+    eth = "ETH/USDT.BINANCE"
+    relay.statistics = lambda *_, **__: SimpleNamespace(rows=[SimpleNamespace(ticker=eth, trades=10**7)])
+    guess = "a guess from the count of trades, which is low for quiet markets"
+    assert _said(relay, _entry("book", "quote", ticker=eth))[:4] == [
+        "growth of the tables: at least 1.1 GB a day",
+        f"  book of 1 market: 600.0 MB a day, {guess}",
+        f"  quote of 1 market: 500.0 MB a day, {guess}",
+        "disk: room for 100.0 GB; it lasts at most 91 days, unless keep_days deletes rows",
+    ]
+
+
 def test_without_evidence_it_is_unknown_or_a_bound(relay):
-    alone = _said(relay, _entry("quote"))
+    alone = _said(relay, _entry("quote", ticker="ETH/USDT.BINANCE"))
     assert (alone[0], alone[2]) == (
         "growth of the tables: unknown",
         "disk: room for 100.0 GB; how long it will last is unknown",
     )
-    mixed = "\n".join(_said(relay, _entry("book", "quote", "tick")))
+    mixed = "\n".join(_said(relay, _entry("book", "liquidation", "tick")))
     assert "at least 1.0 GB a day" in mixed
     assert "at most 100 days" in mixed
     assert "at most 100 days" in _said(relay, _entry("book", "tick"), _entry("tick", ticker="ETH/USDT.BINANCE"))[3]
