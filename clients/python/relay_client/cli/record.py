@@ -221,15 +221,25 @@ def remove(tickers: Sequence[str], timeout: int | None, *, top: int | None, **op
 
 def _name_watching_triggers(client: Client, names: set[str]) -> None:
     """A trigger keeps its markets' feeds running, so their rows would still be stored, also after a deletion."""
-    # The removal has succeeded, also if this user may not list triggers.
-    with suppress(RelayError):
-        for trigger in client.triggers.list(timeout=_LIST_S) if names else ():
-            if watched := [one for one in trigger.tickers if any(matches_market(one, name) for name in names)]:
-                click.echo(
-                    f"warning: a trigger watches {', '.join(watched)}, so rows are still stored; "
-                    f"`relay triggers cancel {trigger.trigger_id}` ends that",
-                    err=True,
-                )
+    if not names:
+        return
+    try:
+        triggers = client.triggers.list(timeout=_LIST_S)
+    except RelayError as error:
+        # The removal has succeeded, so this is no failure of the command.
+        click.echo(
+            f"warning: the triggers could not be listed ({error.code}). If one watches a removed market, its rows "
+            "are still stored; `relay triggers list` shows them",
+            err=True,
+        )
+        return
+    for trigger in triggers:
+        if watched := [one for one in trigger.tickers if any(matches_market(one, name) for name in names)]:
+            click.echo(
+                f"warning: a trigger watches {', '.join(watched)}, so rows are still stored; "
+                f"`relay triggers cancel {trigger.trigger_id}` ends that",
+                err=True,
+            )
 
 
 def _check_names(tickers: Sequence[str], top: int | None) -> None:

@@ -11,6 +11,7 @@ from relay.manager.triggers.engine import TriggerRegistry, TriggerRules
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingState
+from relay.protocol.v1.request_pb2 import SubmitResponse
 from relay_client import AssetWarning, NotifierWarning, n_of, when
 from tests.integration.relay_client.test_commands import relay
 from tests.integration.relay_client.test_triggers import Desk
@@ -120,3 +121,13 @@ def test_the_form_adds_a_spread_in_percent_and_a_negative_basis(world, tmp_path)
             page.get_by_label("Basis points").fill("-12.5")
             page.get_by_role("button", name="Create alert").click()
             expect(page.locator("#trigger-list")).to_contain_text(f"{MARKETS[1]} basis_bps crosses -12.5")
+
+
+def test_the_removal_of_a_recording_says_if_it_cannot_list_the_triggers(world, monkeypatch):
+    state = RecordingState(recording=Recording(name="LONE/USDT:USDT.BYBIT", kinds=["derivative"]))
+    refusal = SubmitResponse(status=SubmitResponse.INVALID, error_code="DENIED", error_message="no such role")
+    monkeypatch.setattr(world.manager, "recordings", lambda asked: RecordingReply(action=asked.action, states=[state]))
+    monkeypatch.setattr(world.manager, "triggers", lambda _: refusal)
+    done = relay(world, "record", "remove", "LONE/USDT:USDT.BYBIT")
+    assert (done.returncode, done.stdout) == (0, "stopped recording LONE/USDT:USDT.BYBIT\n")
+    assert "warning: the triggers could not be listed" in done.stderr
