@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any
@@ -30,8 +31,10 @@ from relay_client.values.recording import HoleState, HoleTotal, Recording
 __all__ = ["command"]
 
 _HOLES_SHOWN = 3
+_KINDS_NAMED_MAX = 4
 _ROWS_MAX = 50
 """A longer list has one row for all the markets of an asset."""
+_UNREMARKABLE = {"markets": "1", "by": ""}
 _Shares = Mapping[str, float | None]
 _Row = Sequence[Recording]
 
@@ -127,26 +130,32 @@ def _print_recordings(entries: Sequence[Recording], qualities: Sequence[Recordin
 
     from relay.observability.console import table_console
 
-    table = Table("recording", "data", "markets", "added", "by", "complete", "missing", "state", box=box.SIMPLE_HEAD)
-    table.add_column("grade")
-    for entry, found in zip(entries, qualities, strict=True):
-        table.add_row(
-            entry.name,
-            format_recorded_kinds(entry),
-            str(len(entry.tickers)),
-            f"{entry.added_at:%Y-%m-%d %H:%M}",
-            "settings" if entry.is_from_settings else entry.user,
-            _format_completeness(None if found is None else found.completeness, entry.unserved),
-            entry.hole_summary,
-            _format_state(entry),
-            _format_grades(found),
-        )
+    rows = [_recording_cells(entry, found) for entry, found in zip(entries, qualities, strict=True)]
+    # A column that says nothing would only take room from the others.
+    names = [name for name in rows[0] if any(row[name] != _UNREMARKABLE.get(name) for row in rows)]
+    table = Table(*names, box=box.SIMPLE_HEAD)
+    for row in rows:
+        table.add_row(*(row[name] for name in names))
     table_console().print(table)
     for entry, found in zip(entries, qualities, strict=True):
         _show_holes(entry)
         show_problems(entry)
         if found is not None and found.check_notice:
             click.echo(f"{entry.name}: {found.check_notice}", err=True)
+
+
+def _recording_cells(entry: Recording, found: RecordingQuality | None) -> dict[str, str]:
+    return {
+        "recording": entry.name,
+        "data": format_recorded_kinds(entry),
+        "markets": str(len(entry.tickers)),
+        "added": f"{entry.added_at:%Y-%m-%d %H:%M}",
+        "by": "settings" if entry.is_from_settings else entry.user,
+        "complete": _format_completeness(None if found is None else found.completeness, entry.unserved),
+        "missing": entry.hole_summary,
+        "state": _format_state(entry),
+        "grade": _format_grades(found),
+    }
 
 
 def _print_assets(rows: Sequence[_Row], qualities: Sequence[RecordingQuality | None]) -> None:
@@ -191,7 +200,7 @@ def _format_state(entry: Recording) -> str:
 def _format_completeness(share: _Shares | None, unserved: Sequence[str]) -> str:
     if share is None:
         return "unknown"
-    parts = [f"{name} {'too new' if one is None else percent(one)}" for name, one in share.items()]
+    parts = _name_exceptions({name: "too new" if one is None else percent(one) for name, one in share.items()})
     return ", ".join([*parts, *(f"{kind} not served" for kind in unserved)])
 
 
@@ -199,6 +208,15 @@ def _format_grades(found: RecordingQuality | None) -> str:
     if found is None:
         return "unknown"
     return ", ".join(f"{kind} {totals.headline}" for kind, totals in found.grades.items() if totals.headline)
+
+
+def _name_exceptions(texts: Mapping[str, str]) -> list[str]:
+    """Return each kind with its text. Of a long list, the kinds with the most common text are not named."""
+    if len(texts) <= _KINDS_NAMED_MAX:
+        return [f"{name} {text}" for name, text in texts.items()]
+    [(usual, _)] = Counter(texts.values()).most_common(1)
+    others = [f"{name} {text}" for name, text in texts.items() if text != usual]
+    return [*others, f"{'the rest' if others else 'all'} {usual}"]
 
 
 def _show_holes(entry: Recording) -> None:

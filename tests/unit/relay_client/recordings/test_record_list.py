@@ -9,6 +9,7 @@ from click.testing import CliRunner
 
 from relay.errors import RetryableError
 from relay.protocol.v1.recording_pb2 import RecordingState
+from relay_client.cli import record_list
 from relay_client.cli.record import command
 from relay_client.values.recording import Recording
 
@@ -63,3 +64,14 @@ def test_it_says_that_a_standby_is_lacking():
     shown = CliRunner().invoke(command, ["list"], env={"COLUMNS": "200"})
     assert "running, no standby" in shown.stdout
     assert f"{BTC}: 1 feed has no standby; that needs a second ingestor" in shown.stderr
+
+
+def test_columns_that_say_nothing_are_left_out():
+    header = CliRunner().invoke(command, ["list"]).stdout.split()[:7]
+    assert header == ["recording", "data", "added", "complete", "missing", "state", "grade"]
+
+
+def test_of_many_kinds_only_those_that_differ_are_named():
+    shares = dict.fromkeys(["derivative", "funding", "liquidation", "quote", "tick", "ohlc:1h"], 1.0)
+    assert record_list._format_completeness(shares, ()) == "all 100 %"
+    assert record_list._format_completeness(shares | {"funding": None}, ()) == "funding too new, the rest 100 %"
