@@ -102,6 +102,7 @@ export function show(session) {
   offerCode(chart, ticker, () => player?.at);
   showFinder(ticker, session, !at);
   withPreferences(strip);
+  chart.onHide = strip;
   chart.scale.subscribeSizeChange(strip);
   // By the next frame, the cursor has brought its time into view.
   chart.scale.subscribeVisibleLogicalRangeChange(() => requestAnimationFrame(() => {

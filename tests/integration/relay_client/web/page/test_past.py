@@ -232,3 +232,26 @@ def test_hostile_and_mistyped_text_in_the_address_stays_text_after_a_login(page,
         expect(page.locator("#notice")).to_contain_text("Within")
         expect(page.locator("main img")).to_have_count(0)
         page.goto("about:blank")
+
+
+def test_hiding_the_future_hides_the_end_of_missing_time(page):
+    last, _ = next(pair for pair in pairwise(ONLY_BOOK.states) if pair[1].run > pair[0].run and is_long(*pair))
+    at_ns = last.time_ns + 2 * MS
+    page.goto(address(ONLY_BOOK.ticker, at_ns, blind="true"))
+    expect(page.locator("#ladder")).to_contain_text("Missing after")
+    strip = page.locator("#strip > *").last
+    expect(strip).to_have_attribute("title", re.compile(f" to {typed(at_ns)[:19]}$"))
+    page.get_by_label("Hide the future").uncheck()
+    expect(page.locator("#ladder")).to_contain_text("Missing from")
+    expect(strip).not_to_have_attribute("title", re.compile(f" to {typed(at_ns)[:19]}$"))
+
+
+def test_a_resized_replay_keeps_its_candles_in_view(page):
+    page.set_viewport_size({"width": 1_440, "height": 900})
+    page.goto(address(ONLY_BOOK.ticker, ONLY_BOOK.states[-1].time_ns, blind="true"))
+    until(page, lambda: of_chart(page, "line.data().length"), "the mid price")
+    width = of_chart(page, "scale.width()")
+    before = of_chart(page, "scale.getVisibleRange()")
+    page.set_viewport_size({"width": 390, "height": 800})
+    until(page, lambda: of_chart(page, "scale.width()") < width / 2, "the narrow chart")
+    assert of_chart(page, "scale.getVisibleRange()") == pytest.approx(before, abs=2)

@@ -47,6 +47,8 @@ export class Chart {
   mids = new Map();
   /** Called with a time that the user has chosen. @type {(time: number) => void} */
   onChoose = () => {};
+  /** Called after other bars have been hidden. */
+  onHide = () => {};
   /** @type {Firing[]} */
   firings = [];
   /** @type {import("./panes.js").Pane[]} */
@@ -102,6 +104,7 @@ export class Chart {
     if (from === this.hiddenFrom) return;
     this.hiddenFrom = from;
     this.draw();
+    this.onHide();
   }
 
   draw() {

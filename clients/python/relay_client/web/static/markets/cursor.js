@@ -19,7 +19,8 @@ export class Cursor {
     this.chart = chart;
     // The last candle is of a later time, so its price must not pass for the moment's.
     chart.candles.applyOptions({ lastValueVisible: false, priceLineVisible: false });
-    chart.scale.applyOptions({ shiftVisibleRangeOnNewBar: false });
+    // A narrower chart would otherwise keep its right edge, and push the mark and the bars before it out of view.
+    chart.scale.applyOptions({ shiftVisibleRangeOnNewBar: false, lockVisibleTimeRangeOnResize: true });
     /** @param {import("fancy-canvas").CanvasRenderingTarget2D} target */
     const draw = (target) => target.useMediaCoordinateSpace(({ context, mediaSize }) => this.#draw(context, mediaSize));
     const views = [{ zOrder: () => /** @type {const} */ ("top"), renderer: () => ({ draw }) }];

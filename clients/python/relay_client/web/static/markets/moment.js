@@ -1,6 +1,6 @@
 // Draws a stored moment: its price, quote, book, trades and a contract's state, or else which time is missing.
 import { BookPanel, drawState } from "./book.js";
-import { byId, element, fillFigures, fillTable, link, patch } from "../dom.js";
+import { byId, element, field, fillFigures, fillTable, link, patch } from "../dom.js";
 import { instantOf, localOf } from "../instant.js";
 import { spreadOf } from "./levels.js";
 import { urlWith } from "../location.js";
@@ -18,11 +18,13 @@ export class MomentView {
   #book = new BookPanel();
   /** The date of the moment, which other times leave out. */
   #day = "";
+  #at = 0n;
 
   /** @param {Moment} moment */
   draw(moment) {
     const { book, derivative } = moment;
-    this.#day = localOf(instantOf(moment.at)).slice(0, 10);
+    this.#at = instantOf(moment.at);
+    this.#day = localOf(this.#at).slice(0, 10);
     if (book.value) this.#book.draw(book.value);
     else this.#book.clear(this.#missing(book));
     byId("book-time").textContent = book.value ? this.#time(book.value.time) : "";
@@ -50,7 +52,9 @@ export class MomentView {
   #missing({ missing, previous, next }) {
     /** @param {string} edge @param {string | null} row */
     const jump = (edge, row) => element("a", { href: urlWith({ at: row ?? edge }), "data-at": row ?? edge }, this.#time(edge));
-    const { start, end } = missing ?? {};
+    const start = missing?.start;
+    const isEndHidden = field("blind").checked && missing?.end && instantOf(missing.end) > this.#at;
+    const end = isEndHidden ? undefined : missing?.end;
     /** @type {(string | Node)[]} */
     let range = [". ", link("See what is stored", urlWith({ tickers: byId("ticker").textContent ?? "", within: "" }, "/data"))];
     if (start && end) range = [" from ", jump(start, previous), " to ", jump(end, next)];

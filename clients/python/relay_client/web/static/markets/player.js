@@ -43,7 +43,7 @@ export class Player {
     byId("markets").addEventListener("click", (event) => this.#onClick(event));
     addEventListener("pointerdown", () => (this.#isFocusByPointer = true), { capture: true });
     addEventListener("keydown", (event) => this.#onKey(event), { capture: true });
-    field("zone").addEventListener("change", () => this.#draw());
+    for (const id of ["zone", "blind"]) field(id).addEventListener("change", () => this.#draw());
     withPreferences(() => this.#drawBadge());
     this.#view.clear("Reading the stored data…");
     this.#show(at);

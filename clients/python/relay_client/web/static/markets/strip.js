@@ -10,7 +10,8 @@ export function drawStrip(chart, onFetch) {
   const middle = (index) => scale.logicalToCoordinate(/** @type {import("lightweight-charts").Logical} */ (index)) ?? 0;
   /** @param {number} time */
   const edge = (time) => Math.max(0, Math.min(width, (middle(series.index(time) - 1) + middle(series.index(time))) / 2));
-  const segments = series.runs(now()).flatMap((run) => {
+  const runs = series.runs(now()).map((run) => ({ ...run, to: Math.min(run.to, chart.hiddenFrom) }));
+  const segments = runs.flatMap((run) => {
     const [left, right, isMissing] = [edge(run.from), edge(run.to), run.state === "missing"];
     if (left >= right) return [];
     const title = `${isMissing ? `Fetch missing ${series.isOfTrades ? "trades" : "bars"}` : run.state}: ${chart.label(run.from)} to ${chart.label(run.to)}`;
