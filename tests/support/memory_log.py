@@ -33,7 +33,7 @@ class MemoryEventLog:
 
     def __init__(self, *, clock: Callable[[], int] = time.time_ns) -> None:
         self._clock = clock
-        self._lock = threading.Lock()
+        self._lock = threading.Condition()
         self._cluster_id = str(uuid.uuid4())
         self._topics: dict[str, list[list[LogRecord]]] = {}
         self._topic_ids: dict[str, str] = {}
@@ -77,6 +77,7 @@ class MemoryEventLog:
             records = partitions[partition]
             position = LogPosition(topic, partition, len(records))
             records.append(LogRecord(position, self._clock(), key, value))
+            self._lock.notify_all()
         acknowledged: Future[LogPosition] = Future()
         acknowledged.set_result(position)
         return acknowledged
@@ -116,7 +117,7 @@ class MemoryEventLog:
             and (from_time_ns is None or record.timestamp_ns >= from_time_ns)
         ][:limit]
 
-    def follow(self, starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False) -> MemoryFollower:  # noqa: ARG002
+    def follow(self, starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False) -> MemoryFollower:
         return MemoryFollower(self, starts)
 
     def start_offsets(self, topic: str) -> Sequence[int]:
@@ -171,10 +172,11 @@ class MemoryFollower:
         return found
 
     def has_prefetched(self, timeout_s: float) -> bool:
-        if any(dict(enumerate(self._log.end_offsets(topic))) != at for topic, at in self._reached.items()):
-            return True
-        time.sleep(timeout_s)
-        return False
+        with self._log._lock:
+            return self._log._lock.wait_for(self._has_records, timeout_s)
+
+    def _has_records(self) -> bool:
+        return any(dict(enumerate(self._log.end_offsets(topic))) != at for topic, at in self._reached.items())
 
     def close(self) -> None:
         pass
