@@ -54,6 +54,8 @@ _GROUP_BYTES = 8 << 20
 """The target size of a row group. It is small, because a replay holds one of each ticker in memory."""
 _OWN_GROUP_ROWS = 2_048
 """Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
+_BAR_GROUP_ROWS = 4_096
+"""The fewest bars of a row group. Each read of bars parses the whole footer, so smaller groups would save nothing."""
 _SHARED_BYTES_MAX = 32 << 20
 """The largest in-memory size of rows for which ticker buckets share a file. On disk that is a few megabytes."""
 SHARED_PARTS_MIN = 4
@@ -258,6 +260,8 @@ def _plan_of(metadata: TableMetadata) -> _WritePlan:
 def _row_group_layout(rows: pa.Table) -> tuple[list[int], bool]:
     """Return the bounds of the row groups, and whether each ticker's rows ascend by number and time."""
     number = next((name for name in rows.column_names if name in _NUMBERS), None)
+    if {"ticker", "start"}.issubset(rows.column_names):
+        return _bar_group_boundaries(rows["ticker"]), False
     if number is None or "time_ns" not in rows.column_names:
         return [0, len(rows)], False
     tickers = rows["ticker"]
@@ -269,6 +273,16 @@ def _row_group_layout(rows: pa.Table) -> tuple[list[int], bool]:
     ascends = (times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])
     cuts = _row_group_boundaries([*starts, len(rows)], times, RowBytes(rows))
     return sorted(set(cuts)), is_grouped and bool((changes | ascends).all())
+
+
+def _bar_group_boundaries(tickers: pa.ChunkedArray) -> list[int]:
+    """Cut bars only between tickers, so that a read of one market decodes little of the others."""
+    cuts = [0]
+    if len(tickers) > _BAR_GROUP_ROWS:
+        starts = np.flatnonzero(pc.not_equal(tickers[1:], tickers[:-1]).to_numpy()) + 1
+        while (index := starts.searchsorted(cuts[-1] + _BAR_GROUP_ROWS)) < len(starts):
+            cuts.append(int(starts[index]))
+    return [*cuts, len(tickers)]
 
 
 def _row_group_boundaries(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int]:

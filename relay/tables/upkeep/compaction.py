@@ -196,7 +196,7 @@ def due_groups(
 
 
 def small_files(
-    table: Table, window: ManifestWindow, *, closed_before_ns: int, now_ns: int = 0
+    table: Table, window: ManifestWindow, *, closed_before_ns: int, now_ns: int = 0, has_pieces: bool = False
 ) -> Iterator[tuple[SmallFile, FileScanTask]]:
     """Yield the files of a window that may be compacted, and how each is read.
 
@@ -208,6 +208,8 @@ def small_files(
         table: at its head.
         closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
         now_ns: the present time. In days that still grow, each hour counts as a partition of its own.
+        has_pieces: shared files have just been split. Closed days are then merged completely, or each compaction during
+            a back-fill would leave eight more files for each of them.
     """
     layout = _LAYOUTS[window.table]
     column = table.schema().find_field(layout.grouped_by)
@@ -224,13 +226,14 @@ def small_files(
         place = int(from_bytes(kind, lowest)) if lowest is not None and isinstance(kind, PrimitiveType) else 0
         partition = repr([file.partition[position] for position in range(len(file.partition))])
         is_running = False
-        if layout.is_by_day and (file.partition[0] + 1) * DAY_NS > closed_before_ns:
+        is_open = layout.is_by_day and (file.partition[0] + 1) * DAY_NS > closed_before_ns
+        if is_open:
             is_running = (place // HOUR_US + 1) * HOUR_US * 1_000 > now_ns
             partition += f" {place // HOUR_US}"
         if is_running and not (is_eager or is_shared):
             continue
         files_min = None
-        if (is_eager or is_shared) and not is_running:
+        if (is_eager or is_shared or (has_pieces and not is_open)) and not is_running:
             files_min = 1 if is_shared else 2
         rows = max(file.record_count, sum((file.value_counts or {}).values()) // _VALUES_A_ROW)
         yield SmallFile(file.file_path, partition, place, rows, file.file_size_in_bytes, files_min), task
@@ -268,9 +271,11 @@ def compact(
             if stopping.is_set() or settled.has(_STEP, listed, rules):
                 continue
             # The second pass merges the pieces that shared files were split into with their partitions.
-            for _ in range(2):
+            for has_pieces in (False, True):
                 window = listed.at(table)
-                files = small_files(table, window, closed_before_ns=closed_before_ns, now_ns=now_ns)
+                files = small_files(
+                    table, window, closed_before_ns=closed_before_ns, now_ns=now_ns, has_pieces=has_pieces
+                )
                 groups, is_idle = due_groups(files, rules, {*skipped, *done.damaged})
                 if is_idle:
                     settled.add(_STEP, window, rules)

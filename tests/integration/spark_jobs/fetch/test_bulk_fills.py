@@ -1,6 +1,7 @@
 """Short fetches of many markets share their reads, their file and their commits."""
 
 import random
+import threading
 from collections import Counter
 from dataclasses import replace
 
@@ -12,9 +13,10 @@ from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.market_pb2 import PastRows
-from relay.tables.catalog import existing_table, open_catalog
+from relay.tables.catalog import existing_table, open_catalog, ticker_bucket
 from relay.tables.iceberg.row_groups import RowGroup
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY
+from relay.tables.upkeep.compaction import CompactionRules, compact
 from relay.tables.writer import open_writable_tables
 from spark_jobs.run import STREAMING_JOBS
 from tests.support.feeds.sharded_feeds import FeedLog
@@ -124,6 +126,15 @@ def test_a_read_opens_only_the_shared_files_that_hold_its_market(fetches):
     for ticker in TICKERS:
         assert len(snapshot.locations(ticker, within)) == 1
         assert snapshot.read(ticker, within)["trade_number"].to_pylist() == [1, 2]
+
+
+def test_each_compaction_of_a_back_fill_leaves_one_file_for_a_closed_day_and_bucket(fetches):
+    catalog = open_catalog(fetches.world.settings.tables())
+    for first in (1, 3):
+        fetches.store(TICKERS, first)
+        compact(catalog, "ticks", CompactionRules(), closed_before_ns=BASE_NS + 2 * DAY_NS, stopping=threading.Event())
+        assert len(list(fetches.table().scan().plan_files())) == len(set(map(ticker_bucket, TICKERS)))
+    assert fetches.numbers() == dict.fromkeys(range(1, 5), len(TICKERS))
 
 
 def test_pages_collect_in_the_driver_only_while_every_fetch_is_long_and_unfinished(fetches):

@@ -11,6 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import RetryableError, SettingsError
@@ -101,6 +103,21 @@ def test_rows_are_sorted_so_that_a_ticker_lies_together(settings):
     assert len(files(settings, OHLC_TABLE)) == 1
     rows = open_table(open_catalog(settings), OHLC_TABLE).scan().to_arrow()
     assert rows["ticker"].to_pylist() == ["A/USDT.BINANCE"] * 6 + ["B/USDT.BINANCE"] * 6
+
+
+def test_the_bars_of_many_markets_get_row_groups_that_a_read_of_one_can_skip(settings):
+    tickers = [f"T{number:02}/USDT.BINANCE" for number in range(40)]
+    tables = open_writable_tables(settings)
+    for first in range(4):
+        rows = pa.concat_tables(bars(range(700), ticker=ticker) for ticker in tickers[first::4])
+        tables.merge_bars(rows, reached=HISTORY, batch_id=first)
+    compact(open_catalog(settings), OHLC_TABLE, RULES, closed_before_ns=OPEN, stopping=threading.Event())
+    [path] = files(settings, OHLC_TABLE)
+    file = pq.ParquetFile(path.removeprefix("file://"))
+    groups = [file.read_row_group(index)["ticker"].unique().to_pylist() for index in range(file.num_row_groups)]
+    assert groups == [tickers[first : first + 6] for first in range(0, 40, 6)]
+    for ticker in tickers[11:13]:
+        assert len(open_tables(settings).read_bars_since(ticker, 60, within=EVERYTHING)[0]) == 700
 
 
 def test_a_table_that_has_gained_many_files_is_compacted_before_its_turn(settings, tmp_path, monkeypatch):
