@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from typing import Any
 
@@ -47,10 +48,11 @@ class Sizing:
 
     @property
     def environment(self) -> dict[str, str]:
-        """Environment variables that make allocators release freed memory at once; empty unless memory is small."""
+        """Variables that make allocators release freed memory at once, if memory is small and they are not set."""
         if not self.is_small:
             return {}
-        return {"MALLOC_ARENA_MAX": "2", "ARROW_DEFAULT_MEMORY_POOL": "system", "MALLOC_TRIM_THRESHOLD_": str(_MIB)}
+        tuning = {"MALLOC_ARENA_MAX": "2", "ARROW_DEFAULT_MEMORY_POOL": "system", "MALLOC_TRIM_THRESHOLD_": str(_MIB)}
+        return {name: value for name, value in tuning.items() if name not in os.environ}
 
     def part_settings(self) -> dict[str, dict[str, Any]]:
         """Return the settings that differ from the defaults, by TOML table."""

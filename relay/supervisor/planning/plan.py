@@ -40,9 +40,8 @@ def platform_parts(
     ports = settings.ports
     parent = ("--parent-pid", str(parent_pid or os.getpid()))
     sizing = settings.sizing()
-    tuning = {name: value for name, value in sizing.environment.items() if name not in os.environ}
     shared = {
-        **tuning,
+        **sizing.environment,
         "RELAY_CONFIG": str(config_file),
         "PYTHONUNBUFFERED": "1",
         "JAVA_HOME": str(java.home),
@@ -70,7 +69,7 @@ def platform_parts(
             "kafka",
             guarded(*kafka.command(sizing.kafka_heap), parent_pid=parent_pid, disk=log_folder(settings)),
             ready_port=ports.kafka,
-            environment={**tuning, **JAVA_ENVIRONMENT},
+            environment={**sizing.environment, **JAVA_ENVIRONMENT},
             stop_rank=2,
         )
         if kafka
