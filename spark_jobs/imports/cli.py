@@ -41,7 +41,7 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--replace", is_flag=True, help="Overwrite stored rows that differ from the files.")
 @click.option("--fill", is_flag=True, help="Store only what falls into missing time. FILE may be a backup's folder.")
 @click.option("--complete", is_flag=True, help="State that no row is missing inside a file.")
-@click.option("--undo", is_flag=True, help="Delete the rows that came from files of these names.")
+@click.option("--undo", is_flag=True, help="Delete the rows that came from these files.")
 @click.option("--yes", is_flag=True, help="With --undo, do not ask.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
@@ -219,6 +219,7 @@ def _undo_import(
     request: ImportRequest, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool
 ) -> None:
     from relay.files.detection import stated_kind
+    from spark_jobs.imports.namesakes import choose_undone_file
     from spark_jobs.imports.request import format_cli_flags
     from spark_jobs.upkeep.deletion.cli import undo_import
 
@@ -228,7 +229,7 @@ def _undo_import(
         _warn(f"ignored {format_cli_flags(unused)}, which has no effect on --undo")
     kind = stated_kind(request.options) if request.options.kind else ""
     for file in request.paths:
-        undo_import(file, ticker, data, config, dry_run=dry_run, yes=yes, kind=kind)
+        undo_import(file, ticker, data, config, choose=choose_undone_file, dry_run=dry_run, yes=yes, kind=kind)
 
 
 def _warn(text: str) -> None:

@@ -9,7 +9,6 @@ from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
-from pathlib import Path
 
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.bad_rows import LISTED_MAX
@@ -27,12 +26,13 @@ from relay.tables.schema import OHLC_TABLE
 from relay.tables.store.bulk import BulkWriter, SeriesView
 from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
 from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_continuation, merge_overlapping_extents
-from relay.tables.store.pending import PendingWrite
+from relay.tables.store.pending import ADDED, REPLACED, UNCHANGED, PendingWrite
 from relay.tables.store.write import Policy
 from spark_jobs.imports.intake import ImportStager, StagedSeries
+from spark_jobs.imports.namesakes import name_files
 from spark_jobs.imports.plausibility import check_plausible
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
-from spark_jobs.imports.request import ImportRequest, file_name
+from spark_jobs.imports.request import ImportRequest
 from spark_jobs.imports.runners import ChunkRunner, run_in_process
 from spark_jobs.imports.simulation import SimulatedTicker
 from spark_jobs.imports.spans import has_ids, import_spans
@@ -53,7 +53,7 @@ def import_files(
     """Import files, or with no ``tables`` only check them. ``runner_for`` is given the number of rows.
 
     Args:
-        known: the tables by which the files' plausibility is judged, if they are not ``tables``.
+        known: the tables by which the files' plausibility and names are judged, if they are not ``tables``.
 
     Raises:
         SettingsError: a file cannot be read, or contradicts another file or the table. Nothing is stored then.
@@ -62,8 +62,13 @@ def import_files(
         intake.read(request, known or tables)
         files = [file for one in intake.series for file in one.files]
         intake.warnings += check_plausible(files, request, known or tables)
+        if tables is not None and not request.is_own:
+            name_files(intake.series, request, known or tables, is_compared=known in (None, tables))
         run = runner_for(sum(one.staging.rows for one in intake.series))
         reports = store_staged(intake.series, request, tables, run)
+    for file in files:
+        if file.has_own_name:
+            file.notes.append(f"its name was imported before, so its rows have the source file:{file.own_name}")
     counts = {ticker: counted for ticker, counted in intake.counts.items() if counted}
     return ImportOutcome(reports, counts, intake.warnings)
 
@@ -150,7 +155,7 @@ class _SeriesImport:
             series.ticker,
             series.kind,
             period_seconds,
-            tuple(InputFile(file_name(Path(file.path)), file.first_ns, file.settled_ns) for file in series.files),
+            _input_files(series.files),
             time.time_ns(),
             Policy.REPLACE if request.replace else Policy.APPEND,
             request.skip_off_grid,
@@ -163,6 +168,18 @@ class _SeriesImport:
 
     def write(self, writer: BulkWriter | None) -> None:
         """Compare the rows with the table and write data files, or without a writer only check them."""
+        self._write_chunks(writer)
+        files = self._series.files
+        found_again = self.report.counts[UNCHANGED] + self.report.counts[REPLACED]
+        if writer is not None and found_again < sum(file.namesake_rows or 0 for file in files):
+            # A file lacks rows that are stored under its name, so it is another file, and is written under its own.
+            for file in files:
+                file.namesake_rows = None
+            self._parameters = replace(self._parameters, inputs=_input_files(files))
+            self.discard()
+            self._write_chunks(writer)
+
+    def _write_chunks(self, writer: BulkWriter | None) -> None:
         parameters = self._parameters
         if writer is not None:
             table = OHLC_TABLE if parameters.period_seconds else (self._kind or TICK).storage.table
@@ -220,6 +237,11 @@ class _SeriesImport:
         if self._view is None:
             return True
         report = self.report
+        if not (report.counts[ADDED] or report.counts[REPLACED]):
+            # This repeats an earlier import, whose undo must also take the spans that are stated now.
+            for file in report.files:
+                if file.is_name_new:
+                    file.own_name = ""
         # Set coverage and spans in the driver, because they depend on all chunks of a file.
         self._pending.covered = report.covered
         self._pending.spans = import_spans(report, self._kind, self._results, is_complete=self._request.complete)
@@ -234,6 +256,10 @@ class _SeriesImport:
                 file_names=[one.name for one in self._parameters.inputs],
                 file_ranges=[Range(file.first_ns, file.last_ns + 1) for file in report.files if file.rows],
             )
+
+
+def _input_files(files: Sequence[FileReport]) -> tuple[InputFile, ...]:
+    return tuple(InputFile(file.stored_name, file.first_ns, file.settled_ns) for file in files)
 
 
 def _shared_ids(files: Sequence[FileReport]) -> dict[int, int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import asdict, dataclass, field
 from decimal import Decimal
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -22,6 +23,7 @@ from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.recordings import BARS
 from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, extent_of
 from relay.tables.store.pending import ADDED, KEPT
+from spark_jobs.imports.request import file_name
 from spark_jobs.imports.samples import FileSample
 
 __all__ = ["CAPTURE", "FileReport", "ImportOutcome", "ImportReport", "SimulatedCounts"]
@@ -68,6 +70,10 @@ class FileReport:
         lost_until_ns: the time at which the file ends, if its book is unknown there; else 0.
         edge_trades: the trades with the lowest and the highest id, if the file has ids.
         warnings, sample: the inputs of the plausibility check. Captures and exports name their market, and have none.
+        own_name: the name that tells it apart from another imported file of its name; empty if there is none.
+        namesake_rows: the stored rows of its name, if all of them lie in its time. If the file has them too, it is that
+            file again, and keeps the plain name. None once it is known to be another file.
+        is_name_new: no stored row has ``own_name`` yet.
     """
 
     path: str
@@ -92,7 +98,20 @@ class FileReport:
     warnings: list[str] = field(default_factory=list)
     sample: FileSample = field(default_factory=FileSample)
     edge_trades: tuple[EdgeTrade, ...] = ()
+    own_name: str = ""
+    namesake_rows: int | None = None
+    is_name_new: bool = False
     _last_number: int | None = None
+
+    @property
+    def stored_name(self) -> str:
+        """The name that is stored with the file's rows and spans."""
+        return self.own_name if self.has_own_name else file_name(Path(self.path))
+
+    @property
+    def has_own_name(self) -> bool:
+        """Whether the file counts as another one than that which was first imported under its name."""
+        return bool(self.own_name) and self.namesake_rows is None
 
     @property
     def noun(self) -> str:

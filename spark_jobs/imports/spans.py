@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from relay.model.evidence import COUNTED_NUMBERS, Span
@@ -15,7 +14,6 @@ from relay.model.ranges import Range, subtract_all
 from relay.tables.store.pending import ADDED, REPLACED
 from relay.tables.store.spans import imported_span
 from spark_jobs.imports.report import FileReport, ImportReport
-from spark_jobs.imports.request import file_name
 from spark_jobs.imports.step import ChunkResult
 
 __all__ = ["has_ids", "import_spans"]
@@ -39,7 +37,7 @@ def import_spans(
         spans = [one for file in report.files for one in _spans_of(file, unsettled, has_feed=not kind.no_feed)]
     else:
         return []
-    return [imported_span(report.ticker, (kind or TICK).name, span, file_name(Path(file.path))) for file, span in spans]
+    return [imported_span(report.ticker, (kind or TICK).name, span, file.stored_name) for file, span in spans]
 
 
 def _trade_spans(

@@ -7,7 +7,7 @@ import hashlib
 import json
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -17,7 +17,7 @@ import click
 
 from relay.access.audit import AuditLog
 from relay.access.key_file import KeyFile, default_key_path
-from relay.access.redaction import redact
+from relay.access.redaction import escape_control_codes, redact
 from relay.access.table import Role
 from relay.config import load_settings
 from relay.errors import AccessError, PeerError, SettingsError, StorageError
@@ -231,19 +231,36 @@ def finish_deletions(settings: TableSettings) -> None:
 
 
 def undo_import(
-    file: Path, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool, kind: str = ""
+    file: Path,
+    ticker: str | None,
+    data: Path | None,
+    config: Path | None,
+    *,
+    choose: Callable[[Path, TableSettings, str, str], tuple[str, str]],
+    dry_run: bool,
+    yes: bool,
+    kind: str = "",
 ) -> None:
-    """Delete the rows imported from files of this name.
+    """Delete the rows imported from a file.
 
-    The file itself must exist only to undo a whole capture or backup.
+    The file itself must exist only to undo a whole capture or backup, or if several files of its name were imported.
+
+    Args:
+        choose: given the file, the tables, the ticker and the kind, returns the name that the file's rows are stored
+            under, and a notice for the user.
     """
     from relay.files.captures import is_capture
     from relay.tables.rows.deleted import Deletion
     from relay.tables.upkeep.deletion import TableDeleter
 
-    name = (file.resolve() if file.is_dir() else file).name.encode(errors="replace").decode()
     settings = _load_job_settings(data, config)
-    deletion = Deletion(typed_ticker(ticker) if ticker else "", kind, 0, 0, TIME_NS_MAX, time.time_ns(), name)
+    # Check the right first, so that nobody else learns which files were imported.
+    _audit_log_and_actor(settings)
+    ticker = typed_ticker(ticker) if ticker else ""
+    name, notice = choose(file, settings.tables(), ticker, kind)
+    if notice:
+        click.echo(escape_control_codes(notice))
+    deletion = Deletion(ticker, kind, 0, 0, TIME_NS_MAX, time.time_ns(), name)
     parts = []
     if file.is_dir() or (not ticker and file.is_file() and is_capture(file)):
         with closing(TableDeleter(settings.tables())) as tables:

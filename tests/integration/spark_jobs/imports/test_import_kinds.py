@@ -141,9 +141,9 @@ def test_mark_candles_never_become_bars_and_a_shared_name_is_undone_by_kind(lake
     assert not len(tables.read_bars(PERPETUAL, 3_600, within=ALWAYS))
     assert lake.rows(MARK, PERPETUAL)["period_seconds"].to_pylist() == [3_600] * 4
     assert lake.load(saved(lake, "klines/BTCUSDT-1h.csv", files.TRADED), "--ticker", PERPETUAL)["added"] == 4
-    with pytest.raises(SettingsError, match="mark, ohlc; choose one with --kind"):
-        delete(lake, command, "--undo", mark)
-    delete(lake, command, "--undo", mark, "--kind", "mark")
+    with pytest.raises(SettingsError, match="Choose the rows by their source"):
+        delete(lake, command, "--undo", "gone/BTCUSDT-1h.csv")
+    delete(lake, command, "--undo", "gone/BTCUSDT-1h.csv", "--kind", "mark")
     assert (len(lake.rows(MARK, PERPETUAL)), len(tables.read_bars(PERPETUAL, 3_600, within=ALWAYS))) == (0, 4)
 
 
