@@ -134,7 +134,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         )
         opened.callback(keeper.close)
         keeper.start()
-        warners = [one.warnings for one in (keeper, maintenance) if one is not None]
+        warners = [one.warnings for one in (keeper, stored, maintenance) if one is not None]
         failed = supervise_queries(queries, state, stopping, warners)
     if failed is not None:
         _LOG.error("job_gave_up", job=failed.name, error=failed.describe()["error"])
