@@ -97,6 +97,8 @@ class _FeedReader(ABC):
         self._side = side
         self._protocol = side.live.make_protocol()
         self._protocol.subscribe([listing])
+        # That request is never sent, so a correction of it says nothing about the messages.
+        side.matched.clear()
         self._now_ns = time_ns
         self._has_messages = False
         self._resubscribed_ns = 0
@@ -114,6 +116,8 @@ class _FeedReader(ABC):
         elif not line.arrow:
             for event in self._protocol.on_message(message_of(line.text), line.time_ns):
                 self._on_event(event)
+            while self._side.matched:
+                self._sink.on_corrected(str(self._side.matched.pop()))
 
     @abstractmethod
     def end(self) -> None:

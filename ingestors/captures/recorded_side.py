@@ -18,6 +18,7 @@ from ingestors.exchanges.http import HostClient, JsonResponse
 from ingestors.exchanges.numbers import decode_json
 from ingestors.exchanges.registry import definition_of
 from ingestors.exchanges.settings import ExchangeConfig
+from relay.config.corrections import Correction
 from relay.errors import RelayError, SettingsError
 from relay.files.capture_lines import CaptureLine
 from relay.observability import Counters
@@ -33,6 +34,7 @@ class RecordedSide:
     Attributes:
         live: the protocol and the ordering, as a feed with the recorded settings would get them.
         corrections: those that ``live`` applies.
+        matched: those that have changed a request or a message. Its reader may empty it.
     """
 
     def __init__(self, source: Mapping[str, Any]) -> None:
@@ -55,7 +57,8 @@ class RecordedSide:
         self.corrections = corrections_of_side(
             source.get("corrections", ()), name, source["segment"], source["kind"], side
         )
-        self.live = corrected_side(side, self.corrections)
+        self.matched: set[Correction] = set()
+        self.live = corrected_side(side, self.corrections, self.matched.add)
 
     def polled(self, listing: Listing, answer: CaptureLine) -> Any:
         """Run the adapter's REST poll on a recorded response; return its fields, or None if it needs more responses."""

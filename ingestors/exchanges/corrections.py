@@ -122,6 +122,8 @@ class _CorrectedProtocol:
         self._on_match = on_match
         self._channels = {one.old: one for one in corrections if one.subject == "channel"}
         self._requested: set[str] = set()
+        self._unheard: dict[str, Correction] = {}
+        """By their new names, the renamed channels that were requested and have sent no message yet."""
         self._new_names = _Renaming({old: one.new for old, one in self._channels.items()})
         self._all_names = self._incoming = _former_names(self._channels.values())
         fields = sorted((one for one in corrections if one.subject == "field"), key=lambda one: len(_path(one.old)))
@@ -153,7 +155,9 @@ class _CorrectedProtocol:
         if names := self._all_names.names_in(data) - self._requested:
             self._requested |= names
             for name in names & self._channels.keys():
-                self._on_match(self._channels[name])
+                correction = self._channels[name]
+                self._on_match(correction)
+                self._unheard[correction.new] = correction
             # If the adapter asks only for the new name, the old one is mistyped, and would spoil every message.
             self._incoming = _former_names(
                 [one for old, one in self._channels.items() if old in self._requested or one.new not in self._requested]
@@ -161,6 +165,9 @@ class _CorrectedProtocol:
         return self._new_names(data)
 
     def _translated(self, data: bytes, placeholder: object = None) -> bytes:
+        if self._unheard:
+            for name in self._all_names.names_in(data) & self._unheard.keys():
+                self._on_match(self._unheard.pop(name))
         data = self._incoming(data)
         gone = {} if placeholder is None else self._gone
         if not self._moves and not gone:

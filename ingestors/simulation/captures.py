@@ -128,6 +128,9 @@ class _RowCollector:
     def on_book_lost(self, ticker: str, until_ns: int) -> None:
         """Ignore the loss."""
 
+    def on_corrected(self, correction: str) -> None:
+        """Ignore the correction."""
+
 
 def _stand_in_trades(
     readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]

@@ -9,6 +9,7 @@ import re
 import zipfile
 import zlib
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
 from decimal import Decimal
 from itertools import permutations
 from pathlib import Path
@@ -31,6 +32,7 @@ __all__ = [
     "exchange_from_url",
     "is_capture",
     "read_captures",
+    "unmatched_corrections",
 ]
 
 _HOST_LABELS_MAX = 8
@@ -82,6 +84,9 @@ class CaptureSink(Protocol):
 
     def on_book_lost(self, ticker: str, until_ns: int) -> None:
         """Record that a book is still unknown when its connection ends."""
+
+    def on_corrected(self, correction: str) -> None:
+        """Record that a correction of the adapter has changed one of the ingestor's raw messages."""
 
 
 BookBefore = Callable[[str, int], StoredBook | None]
@@ -142,6 +147,33 @@ class _TickerCollector(set[str]):
 
     def on_book_lost(self, ticker: str, until_ns: int) -> None:
         """Ignore the lost book; only tickers are collected."""
+
+    def on_corrected(self, correction: str) -> None:
+        """Ignore the correction; only tickers are collected."""
+
+
+class _AllMatchedError(Exception):
+    """Ends the reading of a capture early."""
+
+
+class _CorrectionWatcher(_TickerCollector):
+    def __init__(self, corrections: Iterable[str]) -> None:
+        super().__init__()
+        self.unmatched = dict.fromkeys(corrections)
+
+    def on_corrected(self, correction: str) -> None:
+        self.unmatched.pop(correction, None)
+        if not self.unmatched:
+            raise _AllMatchedError
+
+
+def unmatched_corrections(path: Path, corrections: Collection[str]) -> list[str]:
+    """Return those of some corrections that change no message of a capture, which is read until all have matched."""
+    watcher = _CorrectionWatcher(corrections)
+    if corrections:
+        with suppress(_AllMatchedError):
+            read_captures([path], CaptureOptions(), watcher)
+    return list(watcher.unmatched)
 
 
 def captured_tickers(path: Path) -> list[str]:

@@ -179,6 +179,9 @@ class ImportStager:
         """Record that a book is still unknown when its connection ends."""
         self._lost_until_ns[ticker] = until_ns
 
+    def on_corrected(self, correction: str) -> None:
+        """Ignore the correction, because the rows are the same however they were read."""
+
     def _stage_messages(self, ticker: str, kind: str) -> None:
         parsed = self._messages.pop((ticker, kind)).take()
         rows = parsed if self._known is None else without_late_copies(parsed, KINDS[kind], self._known)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,6 +14,7 @@ import pyarrow as pa
 
 from relay.config.corrections import corrections_of
 from relay.errors import SettingsError
+from relay.files.captures import unmatched_corrections
 from relay.files.raw.extract import CaptureSummary, RawSelection, write_capture
 from relay.files.reader import DUPLICATES
 from relay.model.books.journal import CHECKPOINT_NS
@@ -50,13 +51,18 @@ _COMPARED_BYTES = 8 << 20
 
 @dataclass(frozen=True, slots=True)
 class RawRequest:
-    """A ticker's raw messages in a folder. An empty ``kind`` is all; ``corrections`` are as in the selection."""
+    """A ticker's raw messages in a folder. An empty ``kind`` is all; ``corrections`` are as in the selection.
+
+    Attributes:
+        on_unmatched: called with each of the ``corrections`` that changes no message, before anything is stored.
+    """
 
     folder: Path
     ticker: str
     within: Range
     kind: str = ""
     corrections: Sequence[str] | None = None
+    on_unmatched: Callable[[str], None] = lambda _: None
 
     @property
     def has_books(self) -> bool:
@@ -77,10 +83,12 @@ def save_capture(request: RawRequest, tables: TableSettings | None, path: Path) 
         raise SettingsError(f"expected a new file at {path}: {error.strerror}; choose another name") from error
     try:
         with file:
-            return write_capture(request.folder, selection, file)
+            summary = write_capture(request.folder, selection, file)
     except BaseException:
         path.unlink()
         raise
+    _report_unmatched(request, path)
+    return summary
 
 
 def import_raw(
@@ -98,6 +106,7 @@ def import_raw(
             return _replace(request, path, tables, is_dry_run=is_dry_run)
         selection = _selection(request, tables, is_trusted=True)
         files = _extract_capture(request.folder, selection, path, tables, marks=not is_dry_run)
+        _report_unmatched(request, path)
         outcome = fill_from_files(files, tables, is_dry_run=is_dry_run)
     _report_missing_time(outcome, request.within, tables)
     return outcome
@@ -141,6 +150,11 @@ def _extract_capture(
     return ImportRequest([path], None, is_own=True)
 
 
+def _report_unmatched(request: RawRequest, capture: Path) -> None:
+    for correction in unmatched_corrections(capture, request.corrections or ()):
+        request.on_unmatched(correction)
+
+
 def _correction_marks(selection: RawSelection, summary: CaptureSummary) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = []
     feeds = sorted({(source["exchange"], source["segment"], source["kind"]) for source in summary.sources})
@@ -157,6 +171,7 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
     if request.has_books:
         selection = replace(selection, book_end_ns=_next_whole_book_ns(request, tables))
     files = replace(_extract_capture(request.folder, selection, path, tables, marks=not is_dry_run), replace=True)
+    _report_unmatched(request, path)
     with closing(ImportStager(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
         intake.read(files, tables)
         known: dict[str, list[Range]] = {}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -70,10 +70,18 @@ def run_raw(
     if options.output is not None and is_dry_run:
         raise click.UsageError("--output stores nothing in the tables; leave --dry-run out")
     folder = options.raw_folder or resolve_data_option(data) / "ingestor" / "raw"
+    unmatched: list[str] = []
+
+    def warn_of_unmatched(correction: str) -> None:
+        unmatched.append(f"a correction has matched no raw message: {correction}; check its names, kind and segment")
+        # It is printed at once, because it may explain an error that follows.
+        _warn(unmatched[-1])
+
     try:
         ticker = typed_ticker(options.raw or "")
-        corrections = _parse_corrections(options.correct, ticker)
-        raw = RawRequest(folder, ticker, _parse_time_range(options), _validated_raw_kind(request), corrections)
+        corrections = _parse_corrections(options.correct, ticker, warn_of_unmatched)
+        within = _parse_time_range(options)
+        raw = RawRequest(folder, ticker, within, _validated_raw_kind(request), corrections, warn_of_unmatched)
         if options.output is not None:
             messages = save_capture(raw, _tables_if_any(data, config), options.output).messages
             counts = ", ".join(f"{count:,} {kind} messages" for kind, count in messages.items())
@@ -87,11 +95,16 @@ def run_raw(
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
     for warning in outcome.warnings:
-        click.echo(escape_control_codes(f"warning: {warning}"), err=True)
+        _warn(warning)
+    outcome.warnings.extend(unmatched)
     click.echo(json.dumps(outcome.as_json()) if as_json else escape_control_codes("\n".join(outcome.lines())))
 
 
-def _parse_corrections(texts: Sequence[str], ticker: str) -> list[str] | None:
+def _warn(text: str) -> None:
+    click.echo(escape_control_codes(f"warning: {text}"), err=True)
+
+
+def _parse_corrections(texts: Sequence[str], ticker: str, on_unmatched: Callable[[str], None]) -> list[str] | None:
     from relay.config.corrections import parse_correction
 
     if not texts:
@@ -103,6 +116,9 @@ def _parse_corrections(texts: Sequence[str], ticker: str) -> list[str] | None:
     exchange = ticker.rpartition(".")[2]
     if corrections and all(one.exchange != exchange for one in corrections):
         raise SettingsError(f"expected a correction of {exchange} in --correct, got one of {corrections[0].exchange}")
+    for one in corrections:
+        if one.subject == "address":
+            on_unmatched(one.public_text)
     return [str(one) for one in corrections if one.subject != "address"]
 
 

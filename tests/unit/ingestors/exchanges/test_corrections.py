@@ -37,6 +37,18 @@ def test_a_renamed_channel_is_subscribed_and_read_and_so_are_its_former_messages
     assert [read(protocol, {"stream": one, "data": data}).sequence for one in ("ab@depth", "ab@depth@100ms")] == [6, 6]
 
 
+def test_a_renamed_channel_matches_only_messages_with_the_new_name():
+    text = "BYBIT trades channel publicTrade -> trade"
+    side = RecordedSide({"exchange": "BYBIT", "segment": "", "kind": "tick", "settings": {}, "corrections": [text]})
+    protocol = side.live.make_protocol()
+    protocol.subscribe([Listing(parse_ticker("A/B.BYBIT"), "AB", socket_symbol="AB")])
+    side.matched.clear()
+    read(protocol, {"topic": "publicTrade.AB", "data": [TRADE]})
+    assert side.matched == set()
+    read(protocol, {"topic": "trade.AB", "data": [TRADE]})
+    assert side.matched == {parse_correction(text)}
+
+
 def test_a_key_with_the_new_name_of_a_channel_is_left_alone():
     _, protocol, _ = opened("BYBIT trades channel publicTrade -> data")
     assert read(protocol, {"topic": "data.AB", "data": [TRADE]}).trades[0].price == 9
