@@ -343,7 +343,7 @@ services:
       RELAY_CLIENT_READER_ENDPOINT: tcp://reader:5562
       # For `import --raw`. The ingestors keep them beside their spill folders.
       RELAY_INGESTOR_RAW_PATH: /var/lib/relay/ingestor/raw
-      # For backups: where the job table is, and whether the prices are real.
+      # For backups and imports: where the job table is, and whether the prices are real.
       RELAY_UP_DATA_FOLDER: /var/lib/relay
       RELAY_GATEWAY_SIMULATED: ${SIMULATED:-true}
     volumes:
@@ -371,6 +371,7 @@ services:
       RELAY_MANAGER_NOTIFICATION_ENDPOINT: tcp://0.0.0.0:5561
       RELAY_MANAGER_PUBLISH_ENDPOINT: tcp://0.0.0.0:5557
       RELAY_MANAGER_TRUSTED_NETWORK: "true"
+      RELAY_MANAGER_SIMULATED: ${SIMULATED:-true}
       RELAY_MANAGER_STATUS_ADDRESS: 0.0.0.0
       RELAY_MANAGER_LOG_BOOTSTRAP_SERVERS: kafka:9092
       RELAY_MANAGER_EXCHANGES: ${EXCHANGES:-BINANCE,KRAKEN,COINBASE}

@@ -35,9 +35,10 @@ class FolderSource(NamedTuple):
 
     @classmethod
     def of(cls, tables: TableSettings) -> FolderSource:
-        """Return the source of the data folder that holds some tables; unknown if they are elsewhere."""
+        """Return the source of the data folder that holds some tables, or else what their settings say."""
         path = tables.catalog_uri.removeprefix("sqlite:///")
-        return cls() if path == tables.catalog_uri else cls.read(Path(path).parent.parent)
+        found = cls() if path == tables.catalog_uri else cls.read(Path(path).parent.parent)
+        return cls("simulated") if tables.is_simulated and not found.kind else found
 
     def __str__(self) -> str:
         return f"{self.kind} {self.recorded_ticker}".strip()

@@ -22,12 +22,14 @@ class TableSettings:
         catalog_name: the same on every side; Spark's JDBC catalog stores it with each table.
         warehouse: ``file://PATH`` or ``s3://BUCKET/PREFIX``.
         properties: further catalog properties (``s3.endpoint``, ``s3.access-key-id``, ``timeout-seconds``, …).
+        is_simulated: they hold simulated prices, although no data folder around them says so, as in containers.
     """
 
     catalog_uri: str
     warehouse: str
     catalog_name: str = "lake"
     properties: Mapping[str, str] = field(default_factory=dict)
+    is_simulated: bool = False
 
 
 def folder_table_settings(lake: Path) -> TableSettings:

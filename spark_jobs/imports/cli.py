@@ -136,6 +136,7 @@ def _import(
     from relay.config import load_settings
     from spark_jobs.imports.job import import_files
     from spark_jobs.imports.runners import ChunkRunner, run_in_process, run_on_executors, spark_output_hidden
+    from spark_jobs.imports.target import target_tables
     from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
     from spark_jobs.upkeep.deletion.cli import finish_deletions
@@ -160,7 +161,7 @@ def _import(
             return partial(run_on_executors, session)
 
         try:
-            tables = settings.tables() if settings else None
+            tables = target_tables(settings, config) if settings else None
             if tables is not None and not dry_run:
                 finish_deletions(tables)
             if tables is not None and fill:
@@ -174,6 +175,7 @@ def _import(
 def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
     """Return the settings of the tables that a dry run compares with, or None if this machine has no tables."""
     from relay.config import load_settings
+    from spark_jobs.imports.target import target_tables
     from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
 
@@ -181,7 +183,7 @@ def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | No
         # Hide the message that names the data folder, because a dry run changes nothing there.
         with redirect_stderr(io.StringIO()):
             config = config or platform_config_path(data, is_batch=True)
-        return load_settings(JobSettings, config_file=config).tables()
+        return target_tables(load_settings(JobSettings, config_file=config), config)
     except SettingsError:
         return None
 

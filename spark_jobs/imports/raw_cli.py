@@ -153,10 +153,12 @@ def _validated_raw_kind(request: ImportRequest) -> str:
 
 def _load_table_settings(data: Path | None, config: Path | None) -> TableSettings:
     from relay.config import load_settings
+    from spark_jobs.imports.target import target_tables
     from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
 
-    return load_settings(JobSettings, config_file=config or platform_config_path(data, is_batch=True)).tables()
+    settings = load_settings(JobSettings, config_file=config or platform_config_path(data, is_batch=True))
+    return target_tables(settings, config)
 
 
 def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:

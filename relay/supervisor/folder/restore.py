@@ -15,7 +15,7 @@ from relay.access.folder import KeysFolder
 from relay.errors import SettingsError, StorageError
 from relay.supervisor.folder.backup import Server, job_tables
 from relay.supervisor.folder.data_folder import read_state
-from relay.tables.folder_source import FolderSource
+from relay.tables.folder_source import MIXED_FILE, FolderSource
 
 __all__ = ["restore_server"]
 
@@ -39,6 +39,7 @@ def restore_server(
 
     _check_backup(backup, server)
     _check_stopped(folder)
+    _note_real_rows(backup, folder)
     copied = upload_tables(backup / "lake", server.tables, replace=replace_tables)
     report(f"restored the tables in {server.tables.warehouse}; copied {copied / 1e6:,.1f} MB")
     try:
@@ -68,6 +69,17 @@ def _check_backup(backup: Path, server: Server) -> None:
             f"expected a backup of {server.source} data, but {backup} holds {found} data, and invented prices would "
             "be served as real; restore it on a platform of its own kind"
         )
+
+
+def _note_real_rows(backup: Path, folder: Path) -> None:
+    """Note that a backup with simulated prices may have real ones too, so that no import deletes them as simulated."""
+    found = FolderSource.read(backup)
+    volume = folder / "ingestor"
+    if volume.is_dir() and (found.is_mixed or found.kind not in ("simulated", "live")):
+        try:
+            (volume / MIXED_FILE).touch()
+        except OSError as error:
+            raise StorageError(f"cannot write to {volume}: {error}; make it writable") from error
 
 
 def _check_stopped(folder: Path) -> None:
