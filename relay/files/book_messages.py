@@ -24,7 +24,7 @@ from relay.files.messages import MessageRows, clear_receipt_times
 from relay.files.source import OtherMarketError
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import PriceLevels
-from relay.model.books.validity import STEP_NS
+from relay.model.books.validity import BEFORE_SNAPSHOT, STEP_NS
 from relay.model.kinds.registry import BOOK
 from relay.model.market_names import is_name_of_market
 from relay.model.periods import MILLISECOND_NS
@@ -226,7 +226,7 @@ class BookMessages:
         levels.take_changes()
         if before is not None and not self._is_continuous(before, levels, time_ns, sequence):
             self.counts["snapshots after lost updates, with a gap before them"] += 1
-            journal.invalidate("updates are missing before a snapshot", sent_ns)
+            journal.invalidate(BEFORE_SNAPSHOT, sent_ns)
         journal.snapshot(levels, time_ns, sent_ns, sequence, depth=self._depth)
         self.counts["book snapshots"] += 1
 

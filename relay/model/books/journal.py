@@ -246,12 +246,18 @@ class BookJournal:
             # Round the step to whole seconds, which compress well. Exact times would be a third of a quiet market's
             # bytes.
             time_ns -= (time_ns - self._row_ns) % SECOND_NS
-        self.advance(time_ns)
-        self._row_ns = self._quiet_ns = time_ns
+        self._store_empty_delta(time_ns)
+        self._quiet_ns = time_ns
+
+    def end_run_before(self, time_ns: int, received_ns: int) -> None:
+        """Let the snapshot with these times begin a new run, because it includes updates that were not applied.
+
+        No time is missing. Like the end of every run, the time since the last update is then only received.
+        """
+        if self.is_settled and self._row_ns < time_ns - 1 <= self._timestamps.latest_ns(received_ns) + STEP_NS:
+            self._store_empty_delta(time_ns - 1)
         self._number += 1
-        head = self._header(BookUpdate.DELTA, time_ns)
-        head.number = self._number
-        self._store(head.SerializeToString() + _no_levels(*self._decimals))
+        self.runs += 1
 
     def set_clock_lead(self, lead_ns: int | None) -> None:
         """Set how far the connection's timestamps are ahead of the local clock; None if unknown."""
@@ -347,6 +353,14 @@ class BookJournal:
             self._store_whole_book(bodies, self.time_ns)
         else:
             self._undated_snapshot = bodies
+
+    def _store_empty_delta(self, time_ns: int) -> None:
+        self.advance(time_ns)
+        self._row_ns = time_ns
+        self._number += 1
+        head = self._header(BookUpdate.DELTA, time_ns)
+        head.number = self._number
+        self._store(head.SerializeToString() + _no_levels(*self._decimals))
 
     def _stays_crossed(self, levels: PriceLevels, now_ns: int) -> bool:
         """Return whether the book has been crossed for too long. A new snapshot does not reset the timer."""

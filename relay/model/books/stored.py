@@ -112,7 +112,7 @@ class Stretch:
 
     Attributes:
         is_continued: the rows continue the previous stretch without a hole. Otherwise the first row is a whole book.
-        until_ns: lies just before the last row if updates were lost after it.
+        until_ns: lies just before the last row if updates were lost after it, or the next run begins at its time.
     """
 
     page: BookPage
@@ -435,8 +435,12 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
     cuts = [0, *(np.flatnonzero(ends) + 1).tolist(), len(page.numbers)]
     runs = (_build_stretch(page, start, end, next_number) for start, end in pairwise(cuts))
     kept: list[Stretch] = []
-    for run in sorted(filter(None, runs), key=lambda run: (not run.is_continued, run.first_ns)):
+    for run in sorted(filter(None, runs), key=_stretch_order):
         if not kept or run.first_ns > kept[-1].until_ns:
+            kept.append(run)
+        elif run.start > kept[-1].start and run.first_ns == kept[-1].until_ns and _has_ended(kept[-1]):
+            # The newer run gives the book of their shared instant. The older one's updates of it are still read.
+            kept[-1] = replace(kept[-1], until_ns=run.first_ns - 1)
             kept.append(run)
         elif run.start > kept[-1].start and run.until_ns >= kept[-1].until_ns:
             before = kept.pop()
@@ -450,6 +454,15 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
         elif rest := _build_stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):
             kept.append(rest)
     return kept
+
+
+def _has_ended(run: Stretch) -> bool:
+    return run.end < len(run.page.numbers) and run.page.value("kind", run.end) == "INVALID"
+
+
+def _stretch_order(run: Stretch) -> tuple[bool, int, bool]:
+    """Of the runs that begin together, one that proves no time comes first, so that no other hides its rows."""
+    return not run.is_continued, run.first_ns, run.until_ns >= run.first_ns
 
 
 def _build_stretch(page: BookPage, start: int, end: int, next_number: int | None) -> Stretch | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 __all__ = [
+    "BEFORE_SNAPSHOT",
     "CROSSED",
     "CROSSED_NS",
     "DELISTED",
@@ -25,6 +26,7 @@ MISDATED = "the exchange's timestamps contradict each other"
 DELISTED = "the exchange has delisted the market"
 MUTE = "updates are missing between the last one and now: the channel is mute, while the best prices have changed"
 GAP = "updates are missing between sequence"
+BEFORE_SNAPSHOT = "updates are missing before a snapshot"
 SET_ASIDE = "updates are missing: their file was set aside"
 _LOSS_REASONS = (
     "updates are missing",

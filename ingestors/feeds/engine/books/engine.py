@@ -20,7 +20,7 @@ from ingestors.feeds.engine.freshness import MUTE_SILENCE_NS, ConnectionFreshnes
 from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal, RunState
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrow_bounds_to_depth
-from relay.model.books.validity import CROSSED, GAP, MUTE
+from relay.model.books.validity import BEFORE_SNAPSHOT, CROSSED, GAP, MUTE, STEP_NS
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
@@ -83,6 +83,9 @@ class BookEngine:
         journal.may_cross = False
         self._first_sequence: int | None = None
         self._connected_ns = 0
+        self._rises_by_one = True
+        self._snapshot_ns = 0
+        """When the last snapshot was received."""
         self._takes_any_delta = False
         """The snapshot of a still book is current, but may have the time of a change before the subscription."""
         self.refresh_prices = 0, INT64_MAX
@@ -297,6 +300,7 @@ class BookEngine:
         self._connection = change.connection
         if self._first_sequence is None:
             self._first_sequence = change.sequence
+        self._rises_by_one &= change.sequence == (change.previous or 0) + 1
         bounds = journal.bounds
         was_crossed = journal.crossed_ns > 0
         journal.delta(levels, change.time_ns, change.received_ns, change.sequence)
@@ -407,6 +411,9 @@ class BookEngine:
         levels.take_changes()
         if self._has_missed_updates(snapshot, levels):
             journal.invalidate(MUTE, snapshot.received_ns)
+        elif not deltas:
+            self._mark_skipped_updates(snapshot, levels)
+        self._snapshot_ns = snapshot.received_ns
         self._may_be_mute = False
         self._takes_any_delta = False
         was_valid = journal.levels is not None
@@ -426,6 +433,30 @@ class BookEngine:
             self._schedule.on_valid(snapshot.received_ns)
         self._set_refresh_prices(levels)
         self._check_best_levels(levels, was_crossed=was_crossed)
+
+    def _mark_skipped_updates(self, snapshot: BookChange, levels: PriceLevels) -> None:
+        """End the run if a snapshot differs from the book that the deltas have led to."""
+        journal = self.journal
+        known = journal.levels
+        has_deltas = self._first_sequence is not None or journal.received_ns != self._snapshot_ns
+        if known is None or not has_deltas or (known.decimals, known.encode(0)) == (levels.decimals, levels.encode(0)):
+            return
+        if snapshot.sequence is not None and snapshot.sequence == journal.sequence:
+            return
+        is_same_connection = snapshot.connection == self._connection
+        if is_same_connection and not self._may_replace_one_update(snapshot):
+            self._count("invalidated")
+            journal.invalidate(BEFORE_SNAPSHOT, snapshot.received_ns)
+        elif is_same_connection or snapshot.sequence is not None:
+            journal.end_run_before(snapshot.time_ns, snapshot.received_ns)
+
+    def _may_replace_one_update(self, snapshot: BookChange) -> bool:
+        """Return whether a snapshot may stand in place of the next delta. Only ids that rise by one can show that."""
+        is_prompt = snapshot.received_ns - self.journal.received_ns <= STEP_NS
+        if snapshot.sequence is None:
+            return is_prompt
+        step = snapshot.sequence - (self.journal.sequence or 0)
+        return step == 1 or (step > 1 and is_prompt and not self._rises_by_one)
 
     def _has_missed_updates(self, snapshot: BookChange, levels: PriceLevels) -> bool:
         """Return whether a new connection's snapshot shows that the book was mute on one that had other mute channels.

@@ -205,6 +205,14 @@ def test_an_update_that_was_left_out_takes_only_the_timestamp_of_the_last_row(re
     assert missing_of(one.read(1), Range(T0, T0 + 20 * S)) == [Range(T0 + last * S, T0 + 20 * S)]
 
 
+def test_the_last_updates_of_a_run_are_read_although_the_next_run_begins_at_their_time():
+    one = Recorder().snapshot(0, [[1, 1]]).delta(2, [[2, 1]])
+    one.journal.invalidate("the file ends", T0 + 2 * S)
+    one.snapshot(2, [[1, 1], [2, 1]]).delta(3, [[4, 1]])
+    updates = updates_of(one.read(), Range(T0, T0 + 3 * S + 1))
+    assert ([update.is_snapshot for update in updates], updates.missing) == ([True, False, True, False], ())
+
+
 def test_a_snapshot_with_the_timestamp_of_a_loss_gives_the_book_of_that_moment_and_every_update_is_kept():
     one = Recorder().snapshot(0, [[1, 1]]).delta(2, [[2, 1]])
     one.journal.invalidate("updates are missing between sequence 1 and 3", T0 + 2 * S)

@@ -14,8 +14,14 @@ from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCause
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import is_best_within_bounds
+from relay.model.books.stored import missing_of
 from relay.model.books.validity import shows_loss, shows_skipped_update
+from relay.model.evidence import find_consecutive_runs
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range
 from relay.protocol.v1.book_pb2 import BookUpdate
+from relay.tables.read.grading import grade_time
+from relay.tables.read.missing import Evidence
 from tests.support.feeds.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
 from tests.support.feeds.books import levels_of, pager, step_levels, stored_books, table_of
 from tests.support.seeds import seeds
@@ -259,6 +265,32 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
         protocol.subscribe([listing])
         [event] = protocol.on_message(text[: rng.randrange(len(text))], world.now_ns)
         assert (type(event), event.ticker) == (BadMessage, ticker)
+
+
+@pytest.mark.parametrize(
+    ("connection", "sequence", "bid", "is_missing", "runs"),
+    [(1, 55, 7, True, 2), (1, 1, 7, True, 2), (1, 52, 7, False, 2), (2, 55, 7, False, 2), (1, 55, 6, False, 1)],
+    ids=["lost", "restarted", "in place of an update", "a connection ahead", "unchanged"],
+)
+def test_the_time_before_a_snapshot_that_skips_updates_is_never_proved(connection, sequence, bid, is_missing, runs):
+    def change(seconds, bids, **fields):
+        time_ns = START_NS + seconds * S
+        return BookChange("T", bids, b'[["9","1"]]', time_ns, time_ns, **{"connection": 1} | fields)
+
+    kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+    kept.engine.on_change(change(0, b'[["5","1"]]', is_snapshot=True, sequence=50))
+    kept.engine.on_change(change(1, b'[["6","1"]]', sequence=51, previous=50))
+    bids = b'[["%d","1"],["5","1"]]' % bid
+    kept.engine.on_change(change(3, bids, is_snapshot=True, sequence=sequence, connection=connection))
+    kept.engine.on_change(change(4, b'[["8","1"]]', sequence=sequence + 1, previous=sequence, connection=connection))
+    rows = table_of(kept.stored)
+    whole = Range(START_NS, START_NS + 4 * S)
+    skipped = Range(START_NS + S, START_NS + 3 * S)
+    assert missing_of(pager(rows), whole) == [skipped] * is_missing
+    evidence = Evidence(find_consecutive_runs(rows, "number"), (), pager(rows))
+    proved = grade_time(BOOK, "A/B.BYBIT", evidence, [whole], within=whole).proved
+    assert (len(evidence.runs), bool(proved.inside(skipped))) == (runs, runs == 1)
 
 
 def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
