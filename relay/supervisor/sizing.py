@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+from collections.abc import Container
 from dataclasses import dataclass
 from typing import Any
 
@@ -46,13 +46,12 @@ class Sizing:
         """Kafka's maximum heap size, in the format of Java's ``-Xmx``."""
         return "256m" if self.is_small else "512m"
 
-    @property
-    def environment(self) -> dict[str, str]:
-        """Variables that make allocators release freed memory at once, if memory is small and they are not set."""
+    def environment(self, inherited: Container[str]) -> dict[str, str]:
+        """Return variables that make allocators release freed memory at once, if memory is small and they are unset."""
         if not self.is_small:
             return {}
         tuning = {"MALLOC_ARENA_MAX": "2", "ARROW_DEFAULT_MEMORY_POOL": "system", "MALLOC_TRIM_THRESHOLD_": str(_MIB)}
-        return {name: value for name, value in tuning.items() if name not in os.environ}
+        return {name: value for name, value in tuning.items() if name not in inherited}
 
     def part_settings(self) -> dict[str, dict[str, Any]]:
         """Return the settings that differ from the defaults, by TOML table."""

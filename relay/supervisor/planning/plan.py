@@ -40,8 +40,9 @@ def platform_parts(
     ports = settings.ports
     parent = ("--parent-pid", str(parent_pid or os.getpid()))
     sizing = settings.sizing()
+    tuning = sizing.environment(os.environ)
     shared = {
-        **sizing.environment,
+        **tuning,
         "RELAY_CONFIG": str(config_file),
         "PYTHONUNBUFFERED": "1",
         "JAVA_HOME": str(java.home),
@@ -69,7 +70,7 @@ def platform_parts(
             "kafka",
             guarded(*kafka.command(sizing.kafka_heap), parent_pid=parent_pid, disk=log_folder(settings)),
             ready_port=ports.kafka,
-            environment={**sizing.environment, **JAVA_ENVIRONMENT},
+            environment={**tuning, **JAVA_ENVIRONMENT},
             stop_rank=2,
         )
         if kafka

@@ -45,7 +45,7 @@ def web_part(
         report(f"port {settings.ports.web} is taken, so the web page uses {port}; RELAY_UP_PORTS__WEB sets another")
     urls = {part.name: _status_url(part, settings.host) for part in others if part.ready_url or part.ready_port}
     environment = {
-        **settings.sizing().environment,
+        **settings.sizing().environment(os.environ),
         "RELAY_CONFIG": str(config_file),
         "RELAY_WEB_STATUS_URLS": json.dumps(urls),
         "RELAY_WEB_DATA_FOLDER": str(settings.data_folder.resolve()),

@@ -5,9 +5,9 @@ PyIceberg builds them for each file, and that takes many times as long as the fe
 
 from __future__ import annotations
 
+import hashlib
 import io
 import json
-import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from functools import lru_cache
@@ -25,10 +25,20 @@ from pyiceberg.typedef import Record
 from pyiceberg.types import StructType
 from pyiceberg.utils.schema_conversion import AvroSchemaConversion
 
-__all__ = ["AvroDecoder", "AvroEncoder", "avro_header", "is_readable_avro", "is_whole_avro", "rewritten_avro"]
+__all__ = [
+    "AvroDecoder",
+    "AvroEncoder",
+    "avro_header",
+    "fails_avro_checksum",
+    "is_readable_avro",
+    "is_whole_avro",
+    "rewritten_avro",
+]
 
 _SCHEMA_KEY = "avro.schema"
 _SCHEMAS_MAX = 64
+_CHECKSUM_TAG = b"\xc7relay\x8e\x01"
+"""Begins a sync marker whose other eight bytes are a checksum. Avro leaves the marker's bytes to the writer."""
 _HEADER_READER = construct_reader(META_SCHEMA, {-1: AvroFileHeader})
 _HEADER_WRITER = construct_writer(META_SCHEMA)
 
@@ -44,6 +54,12 @@ def is_whole_avro(data: bytes) -> bool:
     marker = data[-SYNC_SIZE:]
     # The header's map ends with a zero byte, then comes the marker that also ends each block.
     return data.startswith(MAGIC) and any(marker) and b"\0" + marker in data
+
+
+def fails_avro_checksum(data: bytes) -> bool:
+    """Return whether a whole file's bytes have changed. Files of other engines and of 0.6.0 have no checksum."""
+    marker = data[-SYNC_SIZE:]
+    return marker.startswith(_CHECKSUM_TAG) and marker != _checksum_marker(*data.split(marker))
 
 
 def is_readable_avro(data: bytes) -> bool:
@@ -107,18 +123,25 @@ class AvroEncoder:
         for record in records:
             self._writer.write(into_block, record)
             count += 1
-        sync = os.urandom(SYNC_SIZE)
-        file = io.BytesIO()
-        into_file = BinaryEncoder(file)
-        _HEADER_WRITER.write(into_file, AvroFileHeader(MAGIC, {**header, **self._header}, sync))
-        into_file.write_int(count)
-        into_file.write_bytes(DeflateCodec.compress(block.getvalue())[0])
-        into_file.write(sync)
-        return file.getvalue()
+        head = io.BytesIO()
+        _HEADER_WRITER.write(BinaryEncoder(head), AvroFileHeader(MAGIC, {**header, **self._header}, bytes(SYNC_SIZE)))
+        body = io.BytesIO()
+        into_body = BinaryEncoder(body)
+        into_body.write_int(count)
+        into_body.write_bytes(DeflateCodec.compress(block.getvalue())[0])
+        parts = head.getvalue()[:-SYNC_SIZE], body.getvalue()
+        sync = _checksum_marker(*parts)
+        return b"".join(part + sync for part in parts)
 
 
 def rewritten_avro(data: bytes, change: Callable[[Record, StructType], None]) -> bytes:
-    """Return a file with each record changed in place. Its own schema keeps the fields that only Spark writes."""
+    """Return a file with each record changed in place. Its own schema keeps the fields that only Spark writes.
+
+    Raises:
+        ValueError: it is damaged.
+    """
+    if fails_avro_checksum(data):
+        raise ValueError("expected an Avro file that matches its checksum, found other bytes")
     header = avro_header(data)
     fields, decoder, encoder = _codecs(_schema_text(header))
     records = list(decoder.records(data))
@@ -133,6 +156,12 @@ def _codecs(text: str) -> tuple[StructType, AvroDecoder, AvroEncoder]:
     schema = AvroSchemaConversion().avro_to_iceberg(described)
     encoder = AvroEncoder(described["name"], file_schema=schema, record_schema=schema)
     return schema.as_struct(), AvroDecoder(schema, {}, {}), encoder
+
+
+def _checksum_marker(*parts: bytes) -> bytes:
+    """Return the sync marker of a file with these bytes around its markers."""
+    digest = hashlib.blake2b(b"".join(parts), digest_size=SYNC_SIZE - len(_CHECKSUM_TAG))
+    return _CHECKSUM_TAG + digest.digest()
 
 
 def _schema_text(header: Mapping[str, str]) -> str:

@@ -11,7 +11,7 @@ from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.errors import DamagedTableError
-from relay.tables.iceberg.avro_files import is_whole_avro
+from relay.tables.iceberg.avro_files import fails_avro_checksum, is_whole_avro
 from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list, manifest_field_values
 
 __all__ = [
@@ -90,11 +90,15 @@ def summary_file_count(snapshot: Snapshot) -> int:
 
 
 def read_complete_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
-    """Return an Avro file's content, unless it is truncated."""
+    """Return an Avro file's content, unless it is truncated or differs from its checksum."""
     with io.new_input(path).open() as source:
         data = source.read()
     if len(data) < size_min or not is_whole_avro(data):
         raise _truncated_file_error(path)
+    if fails_avro_checksum(data):
+        raise DamagedTableError(
+            f"a table is damaged: {path} differs from its checksum; restore the table's folder from a backup"
+        )
     return data
 
 

@@ -64,7 +64,7 @@ def test_a_small_machine_gets_small_parts_and_the_users_settings_hold(tmp_path, 
 def test_from_4_gb_on_the_parts_keep_their_defaults(tmp_path):
     job, reader, *_ = loaded(tmp_path, memory_mebibytes=3_800)
     assert (job.master, job.driver_memory_mebibytes, job.ticks_per_batch_max) == ("local[2]", 640, 30_000)
-    assert (reader.scans_max, UpSettings(memory_mebibytes=3_800).sizing().environment) == (2, {})
+    assert (reader.scans_max, UpSettings(memory_mebibytes=3_800).sizing().environment(())) == (2, {})
 
 
 def test_only_a_new_folder_on_a_small_machine_takes_the_embedded_log(tmp_path, monkeypatch):
