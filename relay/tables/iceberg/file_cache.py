@@ -15,7 +15,8 @@ __all__ = ["FileCache", "clear_file_caches"]
 
 _Key = str | tuple[Any, ...]
 _Value = TypeVar("_Value")
-_IDLE_S = 180.0
+_IDLE_S = 90.0
+"""A little longer than the minute after which the web page and the checks read again."""
 _SWEEP_EVERY_S = 10.0
 _CACHES: WeakValueDictionary[int, FileCache[Any]] = WeakValueDictionary()
 

@@ -32,6 +32,8 @@ Indices = npt.NDArray[np.int64]
 Choose = Callable[[npt.NDArray[np.int64]], Indices]
 
 _GROUPS_MAX = 4_000
+_FILE_WEIGHT = 3
+"""Besides its row groups, a cached footer counts as so many more, for its schema. That limits them to 1,000 files."""
 _FIELD_ID = b"PARQUET:field_id"
 _LARGE_ROWS_MIN = 2_048
 """Below this, pyarrow decodes a column in less time than it takes to ask its statistics."""
@@ -203,7 +205,7 @@ def _cached_constant_column(value: object, kind: pa.DataType) -> pa.Array:
 
 
 @cached(
-    FileCache(_GROUPS_MAX, lambda groups: len(groups) + 1),
+    FileCache(_GROUPS_MAX, lambda groups: len(groups) + _FILE_WEIGHT),
     key=lambda _io, path, _number, ids: (path, ids),
     lock=threading.Lock(),
 )

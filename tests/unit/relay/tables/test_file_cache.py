@@ -11,7 +11,7 @@ def test_only_local_files_that_nobody_reads_any_more_are_forgotten():
     for minute in range(60):
         cache[f"/lake/{minute}"] = "c"
         assert cache["file:///lake/read", 1] == "b"
-    assert set(cache) == {"s3://lake/unread", ("file:///lake/read", 1), "/lake/57", "/lake/58", "/lake/59"}
+    assert set(cache) == {"s3://lake/unread", ("file:///lake/read", 1), "/lake/58", "/lake/59"}
 
 
 def test_files_that_have_left_for_lack_of_room_are_not_forgotten_twice():
