@@ -97,7 +97,7 @@ class BookWorld:
     """``fetch_turns`` is how long a snapshot takes, and ``fetch_age_ns`` how old it is when it is served."""
 
     def __init__(
-        self, api, bases=("BTC", "ETH"), *, seed=1, limit=1_000, bytes_max=2**25, tickers_max=16, recordings=()
+        self, api, bases=("BTC", "ETH"), *, seed=1, limit=1_000, bytes_max=2**25, tickers_max=16, recordings=(), **rules
     ):
         exchange, self._stand_in = stand_ins()[api]
         self.now_ns, self.limit, self.fetch_turns, self.fetch_age_ns = START_NS, limit, 2, 0
@@ -113,7 +113,7 @@ class BookWorld:
         self.hub = SocketHub(api, self._stand_in.feeds(markets), limits=SessionLimits(), faults=self.faults)
         self.plan = ConnectionPlan(
             lambda: FaultIsolatingProtocol(_ALL[api](), bytes_max=bytes_max),
-            rules=PlanRules(tickers_max=tickers_max),
+            rules=PlanRules(tickers_max=tickers_max, **rules),
             jitter=random.Random(seed).randrange,
         )
         self.sockets = MemorySockets(self.plan, self, self._connect, self._on_event)

@@ -35,8 +35,8 @@ class ConnectionOverlaps:
             # Stop accepting this ticker from the stale old connection. The feed now measures delays on the successor,
             # so a late state from the old connection would look current.
             old.confirmed.discard(ticker)
-        elif old.has_states or not self._rules.tracks_freshness:
-            # Books need no wait: their sequence numbers or snapshots show what is missing.
+        elif old.has_states or ticker in old.books or not self._rules.tracks_freshness:
+            # Books wait too, or the successor's snapshot would skip the updates that the old connection still carries.
             old.drain.joined_ns[ticker] = now_ns
 
     def schedule_close(self, successor: ConnectionState, processed_ns: int) -> None:

@@ -111,6 +111,29 @@ def test_a_planned_reconnect_overlaps_and_keeps_the_books(api):
     assert check(world) > 80
 
 
+@pytest.mark.parametrize("api", ["bybit", "okx", "deribit"])
+def test_no_update_is_skipped_when_a_new_connection_is_ahead_of_the_one_that_it_replaces(api):
+    def updates(world):
+        [kept] = world.books.values()
+        rows = list(map(BookUpdate.FromString, kept.stored))
+        assert [row.number for row in rows] == list(range(rows[0].number, rows[0].number + len(rows)))
+        return [row.timestamp for row in rows if row.kind == BookUpdate.DELTA]
+
+    def world():
+        return BookWorld(api, ["BTC"], tracks_freshness=True).run(10)
+
+    replaced = world()
+    [connection], [link] = replaced.plan._connections.values(), replaced.sockets.links.values()
+    replaced.plan._leave(connection, Leave(LostCause.DISCONNECT, "24 hours", is_planned=True), replaced.now_ns)
+    # The old connection's messages stay on their way for a while.
+    link.due = lambda _: ()
+    replaced.run(4)
+    del link.due
+    replaced.run(36)
+    assert (replaced.hub.connects, replaced.hub.clients, replaced.counts["invalidated"]) == (2, 1, 0)
+    assert updates(replaced) == updates(world().run(40))
+
+
 def test_a_book_is_not_left_on_a_new_connection_that_ends_while_it_takes_over():
     world = BookWorld("coinbase", ["BTC"]).run(10)
     [connection] = world.plan._connections.values()
