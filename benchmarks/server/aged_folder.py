@@ -92,7 +92,7 @@ class AgedFolder:
     def night(self, day: int, counted: dict[str, int] | None = None) -> Cost:
         """Run the night after a day. See :func:`~benchmarks.server.aged_night.run_night`."""
         environment = {"RELAY_INGESTOR_RAW_PATH": str(self._raw_folder()), "RELAY_INGESTOR_PUBLIC_DATA": "[]"}
-        return run_night(self.settings, day, SMALL.environment | environment, counted)
+        return run_night(self.settings, day, SMALL.environment(()) | environment, counted)
 
     def _raw_folder(self) -> Path:
         """Raw messages of everything would take the night's whole hour, so only the busiest market has some."""
