@@ -1,5 +1,5 @@
-"""How much memory does a machine of 2 GB need for ``relay record add --top 100`` on ten exchanges, and how
-much CPU does ``relay record list`` then take, beside 0.6.0?
+"""How much memory does a machine of 2 GB need for ``relay record add --top 100 --since 30d`` on ten exchanges
+with the overview open, and how much CPU does ``relay record list`` then take, beside 0.6.0?
 
 ``python -m benchmarks.server.many_assets PORT`` runs the simulation with a hundred further perpetuals on each.
 """
@@ -10,9 +10,12 @@ import json
 import os
 import subprocess
 import sys
+import threading
 import time
+import urllib.request
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -38,7 +41,8 @@ __all__ = ["measure"]
 
 _RELEASE = "b020e08d"
 _ASSETS = 100
-_SECONDS = 180
+_MINUTES = 60
+_OVERVIEW_EVERY_S = 30
 _DOLLAR_BY_STAND_IN = {
     **dict.fromkeys(("binance-usdm", "okx", "bybit", "gate", "bitget", "kucoin", "mexc"), "USDT"),
     **dict.fromkeys(("deribit", "hyperliquid"), "USDC"),
@@ -47,7 +51,7 @@ _DOLLAR_BY_STAND_IN = {
 
 
 def measure(report: Report, folder: Path) -> None:
-    """Record for some minutes, and rank the assets. The simulation and the clients are not counted."""
+    """Record for an hour, and rank the assets. The simulation and the clients are not counted."""
     port = endpoint().rpartition(":")[2]
     settings = {
         "RELAY_UP_EXCHANGES": json.dumps([stand_ins()[name][0] for name in _DOLLAR_BY_STAND_IN]),
@@ -60,11 +64,14 @@ def measure(report: Report, folder: Path) -> None:
         options = [f"--request-port={ports['request']}", f"--subscribe-port={ports['subscribe']}"]
         peaks = []
         with subprocess.Popen(
-            [*RELAY, "record", "add", f"--top={_ASSETS}", "--timeout=300", *options], stdout=sys.stderr
+            [*RELAY, "record", "add", f"--top={_ASSETS}", "--since=30d", "--timeout=300", *options], stdout=sys.stderr
         ) as adding:
             while adding.poll() is None:
                 peaks.append(_peak_gib(data, 1))
-        peaks.append(_peak_gib(data, _SECONDS))
+        with _open_overview(ports["web"]):
+            by_minute = [_peak_gib(data, 60) for _ in range(_MINUTES)]
+        peaks += by_minute
+        report.notes["100 assets: GiB in every tenth minute"] = [round(one, 2) for one in by_minute[9::10]]
         report.ratio("GiB for 100 assets on ten exchanges", max(peaks), goal_max=1.6)
         _note_results(report, ports)
         _compare_lists(report, data, options, folder / "release")
@@ -75,6 +82,25 @@ def _simulation(port: str, log: Path) -> Iterator[None]:
     with running([sys.executable, "-m", __name__, port], log=log):
         wait_for(lambda: '"ready"' in log.read_text(), what="the simulation")
         yield
+
+
+@contextmanager
+def _open_overview(port: str) -> Iterator[None]:
+    """Ask for the overview again and again, as an open page does."""
+
+    def ask() -> None:
+        while not closed.wait(_OVERVIEW_EVERY_S):
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/api/overview", timeout=300) as answer:
+                answer.read()
+
+    closed = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        asking = pool.submit(ask)
+        try:
+            yield
+        finally:
+            closed.set()
+        asking.result()
 
 
 def _peak_gib(data: Path, seconds: int) -> float:

@@ -2,17 +2,24 @@
 
 import time
 from contextlib import closing
+from decimal import Decimal
 
+import pyarrow as pa
 import pytest
 
+from relay.model.kinds.registry import FUNDING
+from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.observability.next_verification import read_next_verification
 from relay.observability.verdict_note import VerdictNote, write_note
+from relay.tables.store.pending import PendingWrite
+from relay.tables.verify.files import may_have_rows
+from relay.tables.writer import open_writable_tables
 from relay_client.notify.verdict_watch import VerdictWatch
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify.daily import DailyVerification
 from tests.support.processes import wait_until
-from tests.support.stored.lake import lake_in
+from tests.support.stored.lake import DAY_NS, FIRST_DAY_NS, add_ticks, lake_in
 
 NOW_S = int(time.time())
 
@@ -36,6 +43,19 @@ def notice_in(folder):
     watch = VerdictWatch(folder, is_daily=False)
     [(notice, _)] = wait_until(lambda: list(watch.poll("")), what="the notice", deadline_s=300)
     return notice.body
+
+
+def test_days_with_only_fetched_funding_need_no_run(tmp_path):
+    tables = lake_in(tmp_path)
+    writer = open_writable_tables(tables)
+    row = dict.fromkeys(("number", "log_partition", "log_offset", "received_ns"), 0) | {"rate": Decimal(0)}
+    row |= {"ticker": "BTC/USDT:USDT.OKX", "time": FIRST_DAY_NS // 1_000, "time_ns": FIRST_DAY_NS}
+    rows = pa.Table.from_pylist([row], FUNDING.storage.columns)
+    writer.commit_series("funding", [PendingWrite(files=writer.version("funding").write(rows))])
+    day = Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY_NS)
+    assert not may_have_rows(tables, day)
+    add_ticks(writer, range(3))
+    assert may_have_rows(tables, day)
 
 
 def test_a_killed_run_is_called_killed(daily, tmp_path):
