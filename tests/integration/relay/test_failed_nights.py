@@ -48,7 +48,10 @@ def notice_in(folder):
 def test_days_with_only_fetched_funding_need_no_run(tmp_path):
     tables = lake_in(tmp_path)
     writer = open_writable_tables(tables)
-    row = dict.fromkeys(("number", "log_partition", "log_offset", "received_ns"), 0) | {"rate": Decimal(0)}
+    row = dict.fromkeys(("number", "log_partition", "log_offset", "received_ns"), 0) | {
+        "rate": Decimal(0),
+        "rate_text": "0",
+    }
     row |= {"ticker": "BTC/USDT:USDT.OKX", "time": FIRST_DAY_NS // 1_000, "time_ns": FIRST_DAY_NS}
     rows = pa.Table.from_pylist([row], FUNDING.storage.columns)
     writer.commit_series("funding", [PendingWrite(files=writer.version("funding").write(rows))])
