@@ -97,7 +97,8 @@ def read_complete_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
         raise _truncated_file_error(path)
     if fails_avro_checksum(data):
         raise DamagedTableError(
-            f"a table is damaged: {path} differs from its checksum; restore the table's folder from a backup"
+            f"a table is damaged: {path} is truncated or altered, since it differs from its checksum; "
+            "restore the table's folder from a backup"
         )
     return data
 
