@@ -444,7 +444,10 @@ class BookEngine:
         if snapshot.sequence is not None and snapshot.sequence == journal.sequence:
             return
         is_same_connection = snapshot.connection == self._connection
-        if is_same_connection and not self._may_replace_one_update(snapshot):
+        # A replaced connection has been waited for, so what it still lacks is lost.
+        is_ahead = (snapshot.sequence or 0) > (journal.sequence or 0)
+        is_loss = not self._may_replace_one_update(snapshot) if is_same_connection else is_ahead
+        if is_loss:
             self._count("invalidated")
             journal.invalidate(BEFORE_SNAPSHOT, snapshot.received_ns)
         elif is_same_connection or snapshot.sequence is not None:

@@ -292,7 +292,7 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
 
 @pytest.mark.parametrize(
     ("connection", "sequence", "bid", "is_missing", "runs"),
-    [(1, 55, 7, True, 2), (1, 1, 7, True, 2), (1, 52, 7, False, 2), (2, 55, 7, False, 2), (1, 55, 6, False, 1)],
+    [(1, 55, 7, True, 2), (1, 1, 7, True, 2), (1, 52, 7, False, 2), (2, 55, 7, True, 2), (1, 55, 6, False, 1)],
     ids=["lost", "restarted", "in place of an update", "a connection ahead", "unchanged"],
 )
 def test_the_time_before_a_snapshot_that_skips_updates_is_never_proved(connection, sequence, bid, is_missing, runs):
