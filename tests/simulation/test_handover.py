@@ -161,6 +161,11 @@ def test_a_fault_during_the_handover_doubles_nothing_and_hides_nothing(fault):
     _with_a_fault(fault, 2)
 
 
+@pytest.mark.ci
+def test_quotes_that_the_successor_has_buffered_are_stored_once_if_the_old_ingestor_is_killed():
+    _with_a_fault("killed_ingestor", 1305437380)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", new_seeds(10))
 @pytest.mark.parametrize("fault", [*_FAULTS, *_MORE_FAULTS])

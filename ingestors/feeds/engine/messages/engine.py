@@ -214,6 +214,8 @@ class MessageEngine:
         is_continued = is_whole and last is not None and self.joiner.holds_all_after(last, until_ns)
         held = self.joiner.release(last, until_ns)
         if last is None:
+            # None of the buffered messages is stored yet, so the newest one's time must not raise those of the others.
+            self.numbering.newest_ns = 0
             return self._join_and_number(held, wall_ns)
         self.numbering.follow(last, until_ns)
         self.numbering.is_unbroken = is_continued

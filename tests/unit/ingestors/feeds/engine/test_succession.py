@@ -51,6 +51,19 @@ def test_without_evidence_a_new_run_begins(is_whole, is_dated):
     assert first.number > old.numbering.last_number + 1
 
 
+@pytest.mark.parametrize("is_dated", [False, True])
+def test_a_shadow_whose_predecessor_left_no_cut_stores_its_messages_with_their_own_times(is_dated):
+    new = _engine(Latest)
+    new.joiner.hold()
+    times = [NOW_NS + ms * 10**6 for ms in (0, 100, 2_000, 2_500, 2_600)]
+    for index, time_ns in enumerate(times):
+        new.on_messages([Quote(timestamp=time_ns, received_at=time_ns + is_dated, bid_price=index + 1)], time_ns)
+    new.continue_after(None, 0, times[-1], is_whole=False)
+    rows = new.take_rows()
+    assert [one.timestamp for one in rows] == times
+    assert [one.number - rows[0].number for one in rows] == [0, 1, 2, 3, 4]
+
+
 @pytest.mark.parametrize("is_whole", [False, True])
 def test_an_unchanged_state_begins_a_run_when_the_shadow_has_subscribed_again(is_whole):
     old, new = _engine(Latest), _engine(Latest)
