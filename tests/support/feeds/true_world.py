@@ -115,7 +115,7 @@ class TrueWorld(NullSink, NullForwarder):
         self.listings = {}
         self.feeds = {}
         self._is_contract = is_contract
-        self._paused_until_ns = 0
+        self._paused = Range(0, 0)
         self._rows = defaultdict(list)
         self._sockets = {kind: self._open(kind) for kind in ("book", "quote")}
         shared = FeedDependencies(self, Stamper(1), self, "", self.wall_ns, lambda: self.now_ns, Counters())
@@ -142,7 +142,8 @@ class TrueWorld(NullSink, NullForwarder):
 
     def pause(self, seconds):
         """The ingestor does not run for a time."""
-        self._paused_until_ns = self.now_ns + seconds * S
+        start_ns = self._paused.start_ns if self.now_ns < self._paused.end_ns else self.now_ns
+        self._paused = Range(start_ns, self.now_ns + seconds * S)
 
     def set_clock(self, seconds):
         self.offset_ns = seconds * S
@@ -155,14 +156,14 @@ class TrueWorld(NullSink, NullForwarder):
         for _ in range(round(seconds * S / TURN_NS)):
             self.now_ns += TURN_NS
             self.exchange.step(self.now_ns)
-            if self.now_ns >= self._paused_until_ns:
+            if self.now_ns >= self._paused.end_ns:
                 await self._turn_ingestor()
             for (way, ticker), subscriber in self.subscribers.items():
                 subscriber.group.on_timer(self.now_ns)
                 if self.now_ns % (S // 2) == 0:
                     shown = sides_of(subscriber.shown())
                     if is_judged:
-                        self.judge.live(way, ticker, shown, self.now_ns, may_miss_deltas=way != "quote")
+                        self._judge_live(way, ticker, shown)
 
     def judge_stored(self, start_ns, end_ns):
         """Judge each second as a sample, in the updates and in the quotes."""
@@ -205,6 +206,13 @@ class TrueWorld(NullSink, NullForwarder):
             kind = next(kind for kind in KINDS.values() if isinstance(message, kind.message))
             self._rows[kind.name, message.ticker].append(message)
         return True
+
+    def _judge_live(self, way, ticker, shown):
+        """A subscriber needs three seconds to notice a pause, and meanwhile holds what was right when it began."""
+        paused = self._paused
+        is_unnoticed = paused.start_ns <= self.now_ns < min(paused.end_ns, paused.start_ns + GRACE_NS)
+        judged_ns = paused.start_ns if is_unnoticed else self.now_ns
+        self.judge.live(way, ticker, shown, judged_ns, may_miss_deltas=way != "quote", until_ns=self.now_ns)
 
     def _judge_quotes(self, ticker, times):
         """Spot quotes have the host's time of receipt."""

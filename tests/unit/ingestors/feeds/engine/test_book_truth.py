@@ -201,7 +201,7 @@ async def test_the_book_and_the_quote_of_a_market_that_has_ended_end_too(how):
     ]
 
 
-@pytest.mark.parametrize("seed", seeds(2, 1216692732, new=97))
+@pytest.mark.parametrize("seed", seeds(2, 1216692732, 1490737678, new=97))
 @in_loop
 async def test_nothing_is_wrong_under_any_mix_of_faults(seed):
     choose = random.Random(seed)
