@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from relay.model.books.levels import PriceLevels
-from relay.model.books.validity import shows_loss
+from relay.model.books.validity import shows_loss, shows_skipped_update
 from relay.model.ranges import Range, subtract
 from relay.protocol.v1.book_pb2 import BookUpdate
 
@@ -81,18 +81,21 @@ class BookMerger(_Merger):
         self._levels: PriceLevels | None = None
         self._last_snapshot = BookUpdate()
         self._previous_row = BookUpdate()
+        self._updates_of_instant = 0
+        """How many updates have the timestamp of the previous row."""
 
     def begin(self) -> None:
         """Prepare for the rows of the next connection's book journal."""
         self._unfilled = list(subtract(self._within, self.proved))
         self._run = None
         self._levels = None
+        self._updates_of_instant = 0
 
     def add(self, body: bytes) -> None:
         """Apply a serialized book row, and store it if no earlier connection covers its time."""
         row = BookUpdate.FromString(body)
         if not self._follows_previous(row.number) or row.kind == BookUpdate.INVALID:
-            if self._run is not None and shows_loss(row.reason):
+            if self._run is not None and (shows_loss(row.reason) or shows_skipped_update(row.reason)):
                 self._write(self._run, row)
                 self._run.last = None
             self._run = None
@@ -106,6 +109,9 @@ class BookMerger(_Merger):
             self._last_snapshot = row
         if self._levels is not None:
             self._levels.apply_message(body)
+        if row.timestamp != self._previous_row.timestamp:
+            self._updates_of_instant = 0
+        self._updates_of_instant += row.kind != BookUpdate.CHECKPOINT and not row.more
         self._previous_row = row
         if self._run is not None:
             self._write(self._run, row)
@@ -115,8 +121,7 @@ class BookMerger(_Merger):
         while self._unfilled and row.timestamp >= self._unfilled[0].start_ns:
             free = self._unfilled[0]
             if self._run is None and self._levels is not None and self._previous_row.timestamp < free.start_ns:
-                self._run = self._continue_or_start_run(free.start_ns)
-                self._write_snapshot(self._run, self._levels, free.start_ns)
+                self._begin_with_snapshot(self._levels, free.start_ns)
             if row.timestamp < free.end_ns:
                 if self._run is None and row.kind in _FULL_BOOK_KINDS:
                     self._run = self._continue_or_start_run(row.timestamp)
@@ -127,6 +132,17 @@ class BookMerger(_Merger):
                 self._write(self._run, quiet)
             self._run = None
             del self._unfilled[0]
+
+    def _begin_with_snapshot(self, levels: PriceLevels, start_ns: int) -> None:
+        """Begin uncovered time with the whole book.
+
+        An earlier connection may have ended between two updates of one timestamp, so the book then replaces that one's.
+        """
+        last_ns = start_ns - 1
+        follows_run = any(run.last_ns == last_ns for run in self._runs)
+        shares_instant = follows_run and self._previous_row.timestamp == last_ns and self._updates_of_instant > 1
+        self._run = self._continue_or_start_run(start_ns)
+        self._write_snapshot(self._run, levels, last_ns if shares_instant else start_ns)
 
     def _continue_or_start_run(self, time_ns: int) -> _Run:
         before = (run for run in self._runs if run.last_ns + 1 == time_ns and run.last is not None)

@@ -6,13 +6,14 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 
-from relay.model.books.stored import BookCursor, ReadPage, read_stretches
+from relay.model.books.stored import BookCursor, ReadPage, missing_of, read_stretches
 from relay.model.books.updates import snapshot_row
+from relay.model.books.withdrawals import is_update, read_nonempty_pages
 from relay.model.kinds.book.storage import LEVEL_COLUMNS
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 
-__all__ = ["in_memory_page_reader", "runs_within"]
+__all__ = ["has_several_updates_at", "in_memory_page_reader", "runs_within"]
 
 
 def in_memory_page_reader(rows: pa.Table) -> ReadPage:
@@ -25,6 +26,13 @@ def in_memory_page_reader(rows: pa.Table) -> ReadPage:
         return found if columns is None else found.select(columns.names), within.end_ns
 
     return read
+
+
+def has_several_updates_at(read: ReadPage, time_ns: int) -> bool:
+    """Return whether several updates share a timestamp, and the book is known both then and directly afterwards."""
+    pages = read_nonempty_pages(read, Range(time_ns, time_ns + 1), None)
+    count = sum(int((is_update(rows) & ~rows["more"].to_numpy()).sum()) for rows in pages)
+    return count > 1 and not missing_of(read, Range(time_ns, time_ns + 2))
 
 
 def runs_within(read: ReadPage, hole: Range, *, follows_rows: bool = False) -> Iterator[pa.Table]:

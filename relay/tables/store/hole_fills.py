@@ -9,7 +9,7 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import SettingsError
-from relay.model.books.fill import runs_within
+from relay.model.books.fill import has_several_updates_at, runs_within
 from relay.model.books.stored import ReadPage
 from relay.model.evidence import Run, find_consecutive_runs, joined
 from relay.model.kinds.registry import BOOK
@@ -39,28 +39,33 @@ class RunNumberAllocator:
         self._column = column
         self._assigned_runs: list[Run] = []
 
-    def numbered(self, rows: pa.Table, *, is_below_time: bool = False) -> pa.Table:
+    def numbered(self, rows: pa.Table, *, is_below_time: bool = False, is_newest: bool = False) -> pa.Table:
         """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time.
 
         Args:
             is_below_time: end below the numbers of any feed's run that begins in the rows' first millisecond or later.
+            is_newest: begin above the numbers of the stored rows that have the first row's timestamp.
         """
         first_ns = rows["time_ns"][0].as_py()
         last_ns = rows["time_ns"][-1].as_py()
         wanted = first_ns // 1_000
         if is_below_time:
             wanted -= 1_000 + len(rows)
-        first = self._find_free_start_number(first_ns, last_ns, len(rows), wanted)
+        lowest = max((run.last for run in self._runs_at(first_ns)), default=None) if is_newest else None
+        first = self._find_free_start_number(first_ns, last_ns, len(rows), wanted, lowest)
         self._assigned_runs.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
         at = rows.schema.get_field_index(self._column)
         return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
 
     def has_rows_at(self, time_ns: int) -> bool:
         """Return whether a stored row has a timestamp."""
-        runs, _ = self._stored.runs(self._ticker, Range(time_ns, time_ns + 1))
-        return bool(runs)
+        return bool(self._runs_at(time_ns))
 
-    def _find_free_start_number(self, first_ns: int, last_ns: int, count: int, wanted: int) -> int:
+    def _runs_at(self, time_ns: int) -> Sequence[Run]:
+        runs, _ = self._stored.runs(self._ticker, Range(time_ns, time_ns + 1))
+        return runs
+
+    def _find_free_start_number(self, first_ns: int, last_ns: int, count: int, wanted: int, lowest: int | None) -> int:
         near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
         inside, _ = self._stored.runs(self._ticker, near)
         outside = find_consecutive_runs(self._stored.neighbors(self._ticker, near), self._column)
@@ -70,6 +75,8 @@ class RunNumberAllocator:
             high = run.last + (_UNSEEN_NUMBERS if run.last_ns >= near.end_ns else 0)
             taken.append((low, high))
         choices = [wanted, *(high + 2 for _, high in taken), *(low - count - 1 for low, _ in taken)]
+        if lowest is not None:
+            choices = [one for one in choices if one > lowest]
         free = (one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
         return min(free, key=lambda one: abs(one - wanted))
 
@@ -119,7 +126,13 @@ def book_runs_for_holes(source: ReadPage, holes: Iterable[Range], numbers: RunNu
     A run proves the time from its first row to its last. The caller must also store a span without row numbers for that
     time, widened by a nanosecond where it meets another run, because row numbers alone do not prove the moment between
     two runs.
+
+    The stored rows before a hole may end between two updates of one timestamp. If the source has several updates with
+    that timestamp, the run begins with the source's book of that instant, which reads then prefer.
     """
     for hole in holes:
-        for run in runs_within(source, hole, follows_rows=numbers.has_rows_at(hole.start_ns)):
-            yield numbers.numbered(run)
+        last_ns = hole.start_ns - 1
+        shares_instant = last_ns >= 0 and has_several_updates_at(source, last_ns) and numbers.has_rows_at(last_ns)
+        filled = Range(last_ns, hole.end_ns) if shares_instant else hole
+        for run in runs_within(source, filled, follows_rows=numbers.has_rows_at(filled.start_ns)):
+            yield numbers.numbered(run, is_newest=shares_instant)

@@ -10,7 +10,7 @@ import pyarrow as pa
 from relay.model.books.stored import BookCursor, ReadPage, read_stretches, sampled
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range, common, subtract, union
+from relay.model.ranges import Range, common, intersect, subtract, union
 from relay.model.scaled import from_scaled
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.batches import CopyBatch
@@ -51,7 +51,7 @@ class BookFill:
             for run in book_runs_for_holes(self._read_source, _split_holes(holes), numbers):
                 known.append(Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1))
                 yield run
-            self.filled += union(known)
+            self.filled += intersect(missing, union(known))
         self.filled = union(self.filled)
 
     def _fillable_ranges(self) -> list[Range]:

@@ -306,35 +306,52 @@ def test_an_export_of_books_is_joined_at_whole_books(ours, tmp_path):
     ]
 
 
-@pytest.mark.parametrize("quiet_steps", [0, 20])
-def test_a_fill_mends_the_timestamp_at_which_a_book_lost_updates_and_doubles_no_row(ours, theirs, quiet_steps):
-    def rows(steps, *, loses):
-        """Steps 10 to 12 share a timestamp."""
-        bodies = []
-        journal = BookJournal(BYBIT, store=bodies.append)
-        times = {step: at(10 if 10 <= step <= 12 else step) for step in steps}
-        levels = PriceLevels(2, 0)
-        levels.apply_json(bids(range(steps.start + 1)), b'[["101", "1"]]', 0)
-        journal.snapshot(levels, times[steps.start], times[steps.start], steps.start, (None, None))
-        for step in steps[1:]:
-            journal.advance(times[step])
-            journal.levels.apply_json(bids([step]), b"[]", 0)
-            journal.delta(journal.levels, times[step], times[step], step)
-        if loses:
-            journal.quiet(at(10 + quiet_steps))
-            journal.invalidate("updates are missing between sequence 10 and 40", at(40))
-        return table_of(bodies)
+def journal_with_shared_timestamp(steps):
+    """Return a journal and its rows. Steps 10 to 12 share a timestamp."""
+    bodies = []
+    journal = BookJournal(BYBIT, store=bodies.append)
+    times = {step: at(10 if 10 <= step <= 12 else step) for step in steps}
+    levels = PriceLevels(2, 0)
+    levels.apply_json(bids(range(steps.start + 1)), b'[["101", "1"]]', 0)
+    journal.snapshot(levels, times[steps.start], times[steps.start], steps.start, (None, None))
+    for step in steps[1:]:
+        journal.advance(times[step])
+        journal.levels.apply_json(bids([step]), b"[]", 0)
+        journal.delta(journal.levels, times[step], times[step], step)
+    return journal, bodies
 
-    ours.store(BOOK, rows(range(11), loses=True))
-    ours.store(BOOK, rows(range(50, 60), loses=False))
-    theirs.store(BOOK, rows(range(5, 55), loses=False))
-    assert ours.missing() == {(BYBIT, "book"): [Range(at(10), at(50))]}
+
+def assert_filled_around_shared_timestamp(ours, theirs, steps_and_bids):
+    theirs.store(BOOK, table_of(journal_with_shared_timestamp(range(5, 55))[1]))
     ours.fill(theirs.data)
     assert ours.missing() == {}
     found = ours.reader.read_records(BOOK, [BYBIT], within=EVERYTHING)
-    assert [len(book.bids) for book in stored_books(pager(found), [at(9), at(10), at(13)])] == [10, 13, 14]
+    books = stored_books(pager(found), list(map(at, steps_and_bids)))
+    assert [len(book.bids) for book in books] == list(steps_and_bids.values())
     deltas = found.filter((pc.field("kind") == "DELTA") & (pc.list_value_length(pc.field("bid_prices")) > 0))
     assert len(deltas["sequence"].unique()) == len(deltas)
+    ours.fill(theirs.data)
+    assert len(ours.reader.read_records(BOOK, [BYBIT], within=EVERYTHING)) == len(found)
+
+
+@pytest.mark.parametrize("quiet_steps", [0, 20])
+def test_a_fill_mends_the_timestamp_at_which_a_book_lost_updates_and_doubles_no_row(ours, theirs, quiet_steps):
+    journal, bodies = journal_with_shared_timestamp(range(11))
+    journal.quiet(at(10 + quiet_steps))
+    journal.invalidate("updates are missing between sequence 10 and 40", at(40))
+    ours.store(BOOK, table_of(bodies + journal_with_shared_timestamp(range(50, 60))[1]))
+    assert ours.missing() == {(BYBIT, "book"): [Range(at(10), at(50))]}
+    assert_filled_around_shared_timestamp(ours, theirs, {9: 10, 10: 13, 13: 14})
+
+
+@pytest.mark.parametrize("steps", [range(11), range(12), range(13), range(10, 12)])
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_fill_mends_the_timestamp_within_which_a_connection_ended(ours, theirs, steps, is_killed):
+    journal, bodies = journal_with_shared_timestamp(steps)
+    if not is_killed:
+        journal.invalidate("the connection ended", at(11))
+    ours.store(BOOK, table_of(bodies + journal_with_shared_timestamp(range(50, 60))[1]))
+    assert_filled_around_shared_timestamp(ours, theirs, {10: 13, 12: 13, 13: 14, 49: 50})
 
 
 def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):
