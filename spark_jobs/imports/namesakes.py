@@ -19,7 +19,7 @@ from typing import NamedTuple
 from relay.errors import RelayError, SettingsError
 from relay.files.captures import is_capture
 from relay.model.kinds.registry import TICK, kind_word
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.ranges import Range, describe
 from relay.model.sources import file_of, file_source
 from relay.model.tickers import parse_ticker
@@ -123,6 +123,11 @@ def choose_undone_file(file: Path, tables: TableSettings, ticker: str, kind: str
     # The records of earlier undos keep a repeated command from going on to the next file of the name.
     undone = {name for name in _undone_names(tables, ticker) if name != plain and _plain_name(name) == plain}
     known = names | undone
+    if known == {plain} and file.is_file() and _is_of_another_time(file, stored):
+        raise SettingsError(
+            f"expected the file that was imported under the name {plain}, but the rows of {file} are of another time; "
+            f"nothing was deleted. To delete the imported rows all the same, run:\n{_listed(stored)}"
+        )
     if len(known) == 1 and (plain in known or not file.is_file()):
         return UndoneFile(known.pop())
     name = _recognized_name(file, stored, known) if file.is_file() else None
@@ -138,6 +143,16 @@ def choose_undone_file(file: Path, tables: TableSettings, ticker: str, kind: str
         )
     others = [one for one in stored if one.name != name]
     return UndoneFile(name, f"The rows of other imports of this name stay:\n{_listed(others)}" if others else "")
+
+
+def _is_of_another_time(file: Path, stored: Sequence[_StoredFile]) -> bool:
+    """Return whether a file's rows lie further from all stored rows of its name than a time zone can explain."""
+    times = _times_in_file(file, stored[0].ticker).values()
+    return bool(times) and all(
+        own.end_ns + DAY_NS <= one.span.start_ns or one.span.end_ns + DAY_NS <= own.start_ns
+        for own in times
+        for one in stored
+    )
 
 
 def _recognized_name(file: Path, stored: Sequence[_StoredFile], known: Collection[str]) -> str | None:

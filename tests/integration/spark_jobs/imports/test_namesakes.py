@@ -85,6 +85,19 @@ def test_a_file_that_has_changed_is_refused_and_its_rows_can_be_deleted_by_their
     assert (lake.bars("close"), lake.covered()) == ([2, 2], [span(0, 2)])
 
 
+def test_a_file_of_another_day_that_was_never_imported_undoes_nothing(lake):
+    imported(lake, "a", bar_file([0, 1]))
+    with pytest.raises(SettingsError, match=r"(?s)of another time; nothing was deleted.*--source file:data.csv"):
+        undo(lake, saved(lake, "b", bar_file([1_500, 1_501])))
+    assert lake.bars("close") == [2, 2]
+
+
+def test_the_only_file_of_a_name_is_undone_after_its_time_zone_was_corrected(lake):
+    imported(lake, "a", bar_file([0, 1]))
+    undo(lake, saved(lake, "a", bar_file([600, 601])))
+    assert lake.bars("close") == []
+
+
 def test_a_repeated_import_keeps_its_name_and_is_undone_whole(lake):
     path = imported(lake, "a", trade_file(range(10)))
     assert "source" not in lake.run(importing, path, "--ticker", BTC)
