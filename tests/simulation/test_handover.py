@@ -90,6 +90,21 @@ def test_a_successor_that_loses_its_connections_is_waited_for():
         _assert_seamless(world, subscriber)
 
 
+@pytest.mark.parametrize("mute_s", [1, 5, 9])
+def test_a_book_whose_channel_is_mute_during_the_handover_is_not_continued(mute_s):
+    with _one_ingestor() as world:
+        ticker = "BUSY/USDT.BYBIT"
+        for socket in world.exchanges["BYBIT"].sockets:
+            if socket.kind == "book":
+                socket.mute(ticker)
+        world.scheduler.run(mute_s * SECOND)
+        old, _ = _begin(world)
+        run_until(world, lambda: old.process.is_dead)
+        world.scheduler.run(30 * SECOND)
+        assert [*world.scheduler.errors, *checks.safety(world)] == []
+        assert len(world.tables.runs(f"{ticker}|book")) == 2
+
+
 def test_without_another_ingestor_it_stops_at_once():
     with _one_ingestor() as world:
         old = world.ingestors[0]

@@ -226,7 +226,8 @@ class BookFeed(WitnessedFeed):
         if not journal.is_settled:
             return FeedCut(number=number, time=journal.received_ns)
         last = book_state_id(journal.sequence, journal.levels)
-        return FeedCut(is_whole=journal.levels is not None, number=number, time=time_ns, last=last)
+        is_whole = journal.levels is not None
+        return FeedCut(is_whole=is_whole, number=number, time=time_ns, until=journal.time_ns, last=last)
 
     def _open(self, lane: Lane) -> bool:
         engine = self._driver.engine

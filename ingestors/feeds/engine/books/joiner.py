@@ -10,6 +10,9 @@ For a gapless cut at number 50 and time 10, the successor's rows are stored like
 
 So the joiner buffers until it has both a cut and a later row, and then passes rows straight through. The attempt
 already publishes while the joiner waits for that row.
+
+The numbers continue only if both attempts have the same book at the cut. Otherwise the predecessor has lacked updates,
+for example on a mute channel, and consecutive numbers would prove its outdated book.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from collections.abc import Callable, Sequence
 
 from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import PriceLevels
+from relay.model.books.validity import BEFORE_SNAPSHOT, STEP_NS
 from relay.protocol.deadlines import HOLD_NS
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.work_pb2 import FeedCut
@@ -26,6 +30,8 @@ from relay.protocol.v1.work_pb2 import FeedCut
 __all__ = ["BookJoiner", "book_state_id"]
 
 _FULL_BOOK_KINDS = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
+_NO_SEQUENCE = "none"
+_CONTINUED = "another ingestor continues the book"
 _UNREPORTED_ROWS_MAX = 1_000_000
 """How many row numbers to skip when taking over from an attempt that has died.
 
@@ -38,9 +44,9 @@ def book_state_id(sequence: int | None, levels: PriceLevels | None) -> bytes:
 
     It has the best levels as well as the sequence number, in case each connection has its own numbering.
     """
-    if sequence is None or levels is None:
+    if levels is None:
         return b""
-    return " ".join(map(str, (sequence, *levels.best()))).encode()
+    return " ".join(map(str, (_NO_SEQUENCE if sequence is None else sequence, *levels.best()))).encode()
 
 
 class BookJoiner:
@@ -152,22 +158,25 @@ class _BufferedBook:
         """Return the rows to store, and by how much their numbers have moved.
 
         The result is None until a later row shows that all updates of the cut's time have arrived. The numbers continue
-        from the cut if both books are valid at its time, and jump otherwise.
+        from the cut if both books are valid and equal at its time, and jump otherwise.
         """
         if not self._rows or self._rows[-1].timestamp <= cut.time:
             return None
         held = list(self._rows)
         start = next(index for index, row in enumerate(held) if row.timestamp > cut.time)
+        start = _index_within_instant(held, start, cut)
         whole = (
             self._full_book_at(held[:start], held[start], cut.time) if start else self._backdate_book_to_cut(cut, held)
         )
         rows = [*whole, *held[start:]]
-        offset = cut.number + 1 - rows[0].number
-        if not (whole and cut.is_whole):
+        is_continued = bool(whole) and cut.is_whole
+        ends = _end_of_other_book(cut, whole, held[:start]) if is_continued and not cut.is_mark else []
+        offset = cut.number + len(ends) + 1 - rows[0].number
+        if ends or not is_continued:
             offset = max(0, offset + 1)
         for row in rows:
             row.number += offset
-        return [row.SerializeToString() for row in rows], offset
+        return [row.SerializeToString() for row in (*ends, *rows)], offset
 
     def _full_book_at(self, before: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
         """Rebuild the book from the rows ``before``, and return it as snapshot rows to store ahead of ``following``.
@@ -219,6 +228,58 @@ class _BufferedBook:
             part.more = index + 1 < len(parts)
             part.number = following.number - len(parts) + index
         return parts
+
+
+def _index_within_instant(held: Sequence[BookUpdate], start: int, cut: FeedCut) -> int:
+    """Return the index of the first row after the cut, which may lie between two updates of one timestamp.
+
+    Args:
+        start: the index of the first row that is later than the cut.
+    """
+    sequence, _, _ = cut.last.partition(b" ")
+    for index in reversed(range(start)):
+        row = held[index]
+        if row.timestamp < cut.time:
+            break
+        if not row.more and row.HasField("sequence") and str(row.sequence).encode() == sequence:
+            return index + 1
+    return start
+
+
+def _end_of_other_book(cut: FeedCut, whole: Sequence[BookUpdate], before: Sequence[BookUpdate]) -> list[BookUpdate]:
+    """Return the row that ends the predecessor's run, or none if its book at the cut equals the successor's.
+
+    Args:
+        whole: the successor's book at the cut.
+        before: the successor's rows up to the cut.
+    """
+    first = whole[0]
+    own = book_state_id(first.sequence if first.HasField("sequence") else None, _levels_after(whole))
+    # Releases before 0.7.0 send neither the time of their last update, nor the state of a book without sequences.
+    was_quiet = 0 < cut.until < cut.time
+    is_other = cut.last not in (b"", own)
+    has_other_best = is_other and _best_digits(own) != _best_digits(cut.last)
+    is_loss = was_quiet and (has_other_best or any(_is_delta_after(row, cut.until + STEP_NS) for row in before))
+    if not is_loss and not is_other:
+        return []
+    end = BookUpdate(
+        ticker=first.ticker,
+        kind=BookUpdate.INVALID,
+        number=cut.number + 1,
+        timestamp=cut.time,
+        received_at=first.received_at,
+        reason=BEFORE_SNAPSHOT if is_loss else _CONTINUED,
+    )
+    return [end]
+
+
+def _best_digits(state_id: bytes) -> list[bytes]:
+    """Return the best levels of a :func:`book_state_id` without trailing zeros, since decimals can differ."""
+    return [number.rstrip(b"0") for number in state_id.split()[1:]]
+
+
+def _is_delta_after(row: BookUpdate, time_ns: int) -> bool:
+    return row.kind == BookUpdate.DELTA and row.timestamp > time_ns and bool(row.bid_prices or row.ask_prices)
 
 
 def _levels_after(run: Sequence[BookUpdate]) -> PriceLevels:
