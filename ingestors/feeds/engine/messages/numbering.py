@@ -15,13 +15,16 @@ from relay.model.books.validity import STEP_NS
 
 __all__ = ["Numbering"]
 
+_REPEATED_NS = 10 * STEP_NS
+"""How far a new subscription's first states may reach back into the last run."""
+
 
 class Numbering:
     """Numbers the messages of one attempt in runs of consecutive numbers.
 
     Attributes:
         last, last_number: the message that was numbered last.
-        newest_ns: the highest time of a stored message.
+        newest_ns: the highest time of a stored message of the run.
         is_unbroken: the next message continues the run.
         gap_count: how many runs have ended.
         breaks: how often a run was interrupted, also where no other has begun yet.
@@ -81,6 +84,9 @@ class Numbering:
                 if not is_dated(message):
                     message.received_at = self.newest_ns
                 message.timestamp = self.newest_ns
+            elif not is_continued and is_dated(message):
+                # A new subscription may begin with some states that the last run has. They keep their own times.
+                self.newest_ns = max(message.timestamp, self.newest_ns - _REPEATED_NS)
             self._queue_for_storage(message)
 
     def number_late_state(self, state: Any) -> None:

@@ -87,3 +87,12 @@ def test_a_shadow_whose_new_connection_is_late_does_not_go_back_behind_its_prede
         ready += _receive(new, [index], delay_ns=10**9)
     assert [one.bid_price for one in ready] == [5, 6]
     assert ready[0].number > old.numbering.last_number + 1
+
+
+def test_states_that_a_new_subscription_repeats_keep_their_times():
+    engine = _engine(Latest)
+    _receive(engine, [0, 1, 4], delay_ns=5)
+    engine.on_interrupted()
+    engine.on_connected()
+    _receive(engine, [0, 1, 4, 5], delay_ns=10**9)
+    assert [(one.timestamp - NOW_NS) // 10**6 for one in engine.take_rows()] == [1, 2, 3, 1, 2, 3, 4]
