@@ -169,7 +169,8 @@ class _ClassifiedPage:
 def has_clamped_time(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
     """Return a mask of the deltas that have the same timestamp as a row that was received seconds apart.
 
-    Up to release 0.3.0, a delta got the time of the row before it if that was later than its own.
+    Up to release 0.3.0, a delta got the time of the row before it if that was later than its own. A pause between two
+    updates of one timestamp looks alike, but the first of them is then no further ahead of its receipt than usual.
 
     Args:
         is_linked: for each row but the last, whether the next one continues its run.
@@ -179,11 +180,27 @@ def has_clamped_time(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
         return np.zeros(0, bool)
     is_delta = _is_kind(rows, "DELTA")
     received = rows["received_ns"].to_numpy()
-    is_first = np.append(True, ~is_linked | (np.diff(rows["time_ns"].to_numpy()) != 0))
+    times = rows["time_ns"].to_numpy()
+    is_first = np.append(True, ~is_linked | (np.diff(times) != 0))
     starts = np.flatnonzero(is_first)
     latest = np.maximum.reduceat(np.where(is_delta & is_changed, received, 0), starts)
     earliest = np.minimum.reduceat(np.where(is_delta, received, 2**62), starts)
-    return (latest - earliest > _RECEIPT_SPREAD_MAX_NS)[np.cumsum(is_first) - 1] & is_delta & is_changed
+    is_clamped = latest - earliest > _RECEIPT_SPREAD_MAX_NS
+    if is_clamped.any():
+        is_timely = is_delta & is_changed & ~_is_ahead(times - received, is_linked, is_changed)
+        is_clamped &= ~is_timely[starts]
+    return is_clamped[np.cumsum(is_first) - 1] & is_delta & is_changed
+
+
+def _is_ahead(leads_ns: Any, is_linked: Any, is_changed: Any) -> Any:
+    """Return which rows' timestamps lead their receipt by a second more than that of the update before them.
+
+    A row without an earlier update in its run is compared with a lead of zero.
+    """
+    indexes = np.arange(len(leads_ns))
+    previous = np.append(-1, np.maximum.accumulate(np.where(is_changed, indexes, -1))[:-1])
+    run_starts = np.maximum.accumulate(np.where(np.append(True, ~is_linked), indexes, 0))
+    return leads_ns > np.where(previous >= run_starts, leads_ns[previous], 0) + STEP_NS
 
 
 def _is_kind(rows: pa.Table, kind: str) -> Any:

@@ -77,14 +77,18 @@ def _confirmed_books(evidence: Evidence, within: Range, runs_max: int) -> Sequen
     """Return the time between each run's first row and its last update.
 
     Updates that the run lacks may share the timestamp of either. After the last one, only a further update would show
-    that none was left out.
+    that none was left out. Where runs overlap, a read may follow either, so the time must be confirmed in both.
     """
     if evidence.read is None:
         return []
     touching = [run for run in joined(evidence.runs) if run.last_ns >= within.start_ns and run.first_ns < within.end_ns]
-    longest = sorted(touching, key=_length_ns, reverse=True)[:runs_max]
-    confirmed = [Range(run.first_ns + 1, last_update_ns(evidence.read, run, within)) for run in longest]
-    return RangeArray.of(confirmed).without(_unchecked_by_feed(evidence.spans))
+    confirmed = []
+    unconfirmed = _unchecked_by_feed(evidence.spans)
+    for index, run in enumerate(sorted(touching, key=_length_ns, reverse=True)):
+        end_ns = last_update_ns(evidence.read, run, within) if index < runs_max else run.first_ns
+        confirmed.append(Range(run.first_ns + 1, end_ns))
+        unconfirmed += [Range(run.first_ns, run.first_ns + 1), Range(end_ns, run.last_ns + 1)]
+    return RangeArray.of(confirmed).without([one for one in unconfirmed if one])
 
 
 def _unchecked_by_feed(spans: Sequence[Span]) -> list[Range]:

@@ -21,6 +21,8 @@ from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal, RunState
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrow_bounds_to_depth
 from relay.model.books.validity import BEFORE_SNAPSHOT, CROSSED, GAP, MUTE, STEP_NS
+from relay.model.exchanges import facts_of
+from relay.model.grades import BOOK_GRADES
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
@@ -409,10 +411,13 @@ class BookEngine:
             self.fail(fault, snapshot.received_ns)
             return
         levels.take_changes()
+        known = journal.levels
         if self._has_missed_updates(snapshot, levels):
             journal.invalidate(MUTE, snapshot.received_ns)
         elif not deltas:
             self._mark_skipped_updates(snapshot, levels)
+        elif known is not None and deltas[-1].sequence != journal.sequence and not _are_equal(known, levels):
+            journal.end_run_before(snapshot.time_ns, snapshot.received_ns)
         self._snapshot_ns = snapshot.received_ns
         self._may_be_mute = False
         self._takes_any_delta = False
@@ -435,22 +440,29 @@ class BookEngine:
         self._check_best_levels(levels, was_crossed=was_crossed)
 
     def _mark_skipped_updates(self, snapshot: BookChange, levels: PriceLevels) -> None:
-        """End the run if a snapshot differs from the book that the deltas have led to."""
+        """End the run if a snapshot is not the state that the book has reached, by its levels or its sequence."""
         journal = self.journal
         known = journal.levels
         has_deltas = self._first_sequence is not None or journal.received_ns != self._snapshot_ns
-        if known is None or not has_deltas or (known.decimals, known.encode(0)) == (levels.decimals, levels.encode(0)):
+        # An exchange that sends only whole books has no grade above "received".
+        if known is None or not (has_deltas or facts_of(snapshot.ticker).books in BOOK_GRADES):
             return
         if snapshot.sequence is not None and snapshot.sequence == journal.sequence:
             return
         is_same_connection = snapshot.connection == self._connection
-        # A replaced connection has been waited for, so what it still lacks is lost.
-        is_ahead = (snapshot.sequence or 0) > (journal.sequence or 0)
-        is_loss = not self._may_replace_one_update(snapshot) if is_same_connection else is_ahead
+        step = (snapshot.sequence or 0) - (journal.sequence or 0)
+        if _are_equal(known, levels):
+            # Lost updates may have cancelled each other. Only ids that rise by one show that there were any.
+            is_loss = step > 1 and self._first_sequence is not None and self._rises_by_one
+            is_doubted = step > 1 or (step < 0 and is_same_connection)
+        else:
+            # A replaced connection has been waited for, so what it still lacks is lost.
+            is_loss = not self._may_replace_one_update(snapshot) if is_same_connection else step > 0
+            is_doubted = is_same_connection or snapshot.sequence is not None
         if is_loss:
             self._count("invalidated")
             journal.invalidate(BEFORE_SNAPSHOT, snapshot.received_ns)
-        elif is_same_connection or snapshot.sequence is not None:
+        elif is_doubted:
             journal.end_run_before(snapshot.time_ns, snapshot.received_ns)
 
     def _may_replace_one_update(self, snapshot: BookChange) -> bool:
@@ -494,6 +506,10 @@ class BookEngine:
     def _forget_deltas(self) -> None:
         self._buffer.clear()
         self._fetched = None
+
+
+def _are_equal(one: PriceLevels, other: PriceLevels) -> bool:
+    return (one.decimals, one.encode(0)) == (other.decimals, other.encode(0))
 
 
 def _apply_deltas(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookChange]) -> str:

@@ -58,7 +58,8 @@ class ReplacementMessages:
         """Buffer a replacement connection's snapshot and deltas until they have caught up with the book."""
         waiting = self._waiting
         waited_ns = max(0, journal.received_ns - change.received_ns)
-        is_older = 0 < journal.time_ns - change.time_ns <= REPLACED_NS + waited_ns
+        lag_ns = journal.time_ns - change.time_ns
+        is_older = 0 < lag_ns <= REPLACED_NS + waited_ns or (lag_ns == 0 and _may_be_earlier(change, journal))
         is_late = is_older and journal.is_dated and change.received_ns - journal.received_ns <= REPLACED_NS
         if change.is_snapshot:
             waiting.clear()
@@ -67,7 +68,7 @@ class ReplacementMessages:
             return BufferResult(is_late)
         if not waiting or change.connection != waiting[0].connection:
             return BufferResult(is_consumed=False)
-        is_consumed = change.time_ns <= journal.time_ns
+        is_consumed = lag_ns > 0 or (lag_ns == 0 and (change.sequence or 0) <= (journal.sequence or 0))
         if is_consumed:
             waiting.append(change)
         if is_late and len(waiting) <= BUFFERED_MAX:
@@ -77,3 +78,10 @@ class ReplacementMessages:
         book[0].time_ns = journal.time_ns
         book[0].received_ns = journal.received_ns
         return BufferResult(is_consumed, book)
+
+
+def _may_be_earlier(change: BookChange, journal: BookJournal) -> bool:
+    """Return whether the book may have applied later updates than a message that has the book's timestamp."""
+    if change.sequence is None or journal.sequence is None:
+        return not change.is_snapshot
+    return change.sequence < journal.sequence

@@ -268,6 +268,15 @@ def test_released_deltas_that_were_raised_to_a_wrong_timestamp_prove_nothing():
     assert stored_books(read, [T0 + 10 * S]) == [None]
 
 
+@pytest.mark.parametrize("lead", [0, -30])
+def test_a_pause_between_two_updates_of_one_timestamp_withdraws_nothing(lead):
+    paused = [("DELTA", 22, received - lead, (received, 1)) for received in (22, 26)]
+    later = ("DELTA", 40, 40 - lead, (6, 1))
+    read = released(("SNAPSHOT", 0, -lead, (1, 1)), ("DELTA", 1, 1 - lead, (1, 2)), *paused, later)
+    assert missing_seconds(read, 40) == []
+    assert len(stored_books(read, [T0 + 22 * S])[0].bids) == 3
+
+
 def test_released_quiet_rows_by_a_fast_host_clock_are_withdrawn_by_the_delta_that_was_raised_to_them():
     quiet = [("DELTA", seconds, 0, None) for seconds in (5, 10)]
     read = released(("SNAPSHOT", 0, 0, (1, 1)), *quiet, ("DELTA", 10, 16, (2, 1)))

@@ -292,8 +292,16 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
 
 @pytest.mark.parametrize(
     ("connection", "sequence", "bid", "is_missing", "runs"),
-    [(1, 55, 7, True, 2), (1, 1, 7, True, 2), (1, 52, 7, False, 2), (2, 55, 7, True, 2), (1, 55, 6, False, 1)],
-    ids=["lost", "restarted", "in place of an update", "a connection ahead", "unchanged"],
+    [
+        pytest.param(1, 55, 7, True, 2, id="lost"),
+        pytest.param(1, 1, 7, True, 2, id="restarted"),
+        pytest.param(1, 52, 7, False, 2, id="in place of an update"),
+        pytest.param(2, 55, 7, True, 2, id="a connection ahead"),
+        pytest.param(1, 55, 6, True, 2, id="lost updates that cancel each other"),
+        pytest.param(1, 1, 6, False, 2, id="restarted and unchanged"),
+        pytest.param(1, 52, 6, False, 1, id="unchanged"),
+        pytest.param(2, 1, 6, False, 1, id="unchanged, on a connection with numbers of its own"),
+    ],
 )
 def test_the_time_before_a_snapshot_that_skips_updates_is_never_proved(connection, sequence, bid, is_missing, runs):
     def change(seconds, bids, **fields):
@@ -314,6 +322,35 @@ def test_the_time_before_a_snapshot_that_skips_updates_is_never_proved(connectio
     evidence = Evidence(find_consecutive_runs(rows, "number"), (), pager(rows))
     proved = grade_time(BOOK, "A/B.BYBIT", evidence, [whole], within=whole).proved
     assert (len(evidence.runs), bool(proved.inside(skipped))) == (runs, runs == 1)
+
+
+@pytest.mark.parametrize(("ticker", "sequences"), [("A/B.BYBIT", (50, 55, 55)), ("A/B.HYPERLIQUID", (None,) * 3)])
+def test_the_time_between_two_different_snapshots_is_missing_unless_the_exchange_sends_no_deltas(ticker, sequences):
+    kept = Kept(ticker, (0, 0), is_fetched=False, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+    for seconds, bid, sequence in zip((0, 2, 4), (5, 6, 6), sequences, strict=True):
+        times = [START_NS + seconds * S] * 2
+        bids = b'[["%d","1"]]' % bid
+        kept.engine.on_change(BookChange(ticker, bids, b'[["9","1"]]', *times, is_snapshot=True, sequence=sequence))
+    missing = missing_of(pager(table_of(kept.stored)), Range(START_NS, START_NS + 4 * S))
+    assert missing == [Range(START_NS, START_NS + 2 * S)] * (sequences[0] is not None)
+
+
+def test_the_instant_at_which_an_overlapping_run_begins_and_its_quiet_end_are_not_proved():
+    def run(seconds, quiet_s):
+        kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
+        for second in seconds:
+            change = delta(second + 1, second, price=second + 1, seconds=second)
+            change.is_snapshot = second == seconds[0]
+            kept.engine.on_change(change)
+        kept.journal.quiet(START_NS + quiet_s * S)
+        return kept.stored
+
+    rows = table_of(run(range(10), 0) + run(range(3, 7), 20))
+    whole = Range(START_NS, START_NS + 20 * S)
+    evidence = Evidence(find_consecutive_runs(rows, "number"), (), pager(rows))
+    proved = grade_time(BOOK, "A/B.BYBIT", evidence, [whole], within=whole).proved
+    assert list(proved) == [Range(START_NS + 1, START_NS + 3 * S), Range(START_NS + 3 * S + 1, START_NS + 6 * S)]
 
 
 def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
@@ -427,3 +464,35 @@ def test_a_book_does_not_go_back_when_its_new_connection_is_later_than_the_old_o
         assert "updates are missing" in kept.journal.reason
     else:
         assert (kept.reasons, kept.journal.levels.best()[0]) == ([], 69 - lag)
+
+
+@pytest.mark.parametrize("has_sequence", [True, False])
+@pytest.mark.parametrize("start", range(3, 9))
+@pytest.mark.parametrize("lag", [1, 2, 4])
+def test_updates_of_one_timestamp_are_stored_once_when_a_later_connection_takes_over(has_sequence, start, lag):
+    kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+
+    def deliver(connection, step, *, is_snapshot=False):
+        """Three steps share each timestamp."""
+        change = delta(step, step - 1, price=step, seconds=step // 3 / 10)
+        if is_snapshot:
+            change.bids = b"[%s]" % b",".join(b"[%d,1]" % price for price in range(1, step + 1))
+            change.asks = b"[[1000,1]]"
+            change.is_snapshot = True
+        if not has_sequence:
+            change.sequence = change.previous = None
+        change.connection = connection
+        kept.engine.on_change(change)
+
+    # Without sequences, nothing shows that a snapshot with the book's own timestamp is behind it.
+    last = start + lag + 3 * (not has_sequence)
+    for step in range(1, last + 1):
+        deliver(1, step, is_snapshot=step == 1)
+    for step in range(start, 30):
+        deliver(2, step, is_snapshot=step == start)
+    rows = list(map(BookUpdate.FromString, kept.stored))
+    prices = [row.bid_prices[0] for row in rows if row.kind == BookUpdate.DELTA and row.bid_prices]
+    assert (prices == sorted(set(prices)), kept.journal.levels.best()[0], kept.reasons) == (True, 29, [])
+    if has_sequence:
+        assert (prices, kept.journal.runs) == (list(range(2, 30)), 1)
