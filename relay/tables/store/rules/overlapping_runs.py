@@ -133,6 +133,8 @@ class _Side:
         self._contents: pa.Array | None = None
         names = kind.storage.number, "time_ns", "received_ns"
         self.keys = {name: rows[name].fill_null(0).to_numpy() for name in names}
+        has_sequences = kind.has_state and "sequence" in rows.column_names
+        self.keys["sequence"] = rows["sequence"].fill_null(0).to_numpy() if has_sequences else np.zeros(len(rows), int)
 
     def content_keys(self, places: Any) -> pa.Array:
         """Return some rows' content keys. All are computed once the calls so far have cost as much as that does."""
@@ -189,11 +191,30 @@ class _TickerRuns:
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
             if other.start > run.start:
-                is_in_other_run |= (times > first_ns) & (times < last_ns)
+                is_in_other_run |= (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
                 if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:
                     is_in_other_run |= self._is_unmatchable(run, from_ns=last_ns)
             is_in_other_run |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
         return is_in_other_run
+
+    def _may_lack(self, theirs: Any, run: slice) -> Any:
+        """Return which rows of a run the rows of another may lack, although they span their time.
+
+        That is so where the other run has lost a row, and where a clock that was set back has given it an earlier
+        quote's time of receipt. Only rows that can be recognized by their content are returned.
+        """
+        times = self._times[run]
+        may_lack = np.zeros(len(times), bool)
+        for index in np.flatnonzero(np.diff(self._numbers[theirs]) > 1).tolist():
+            may_lack |= (times > self._times[theirs[index]]) & (times < self._times[theirs[index + 1]])
+        sequences = self._combined_column("sequence")[self._firsts]
+        if len(known := sequences[theirs][sequences[theirs] > 0]):
+            is_undated = times == self._received[run]
+            may_lack |= is_undated & (sequences[run] > 0) & (sequences[run] < known.min())
+        if may_lack.any():
+            keys = self._content_keys(np.flatnonzero(may_lack) + run.start)
+            may_lack[may_lack] = keys.is_valid().to_numpy(zero_copy_only=False)
+        return may_lack
 
     def _is_unmatchable(self, run: slice, *, from_ns: int) -> Any:
         """Return which states from a time on have neither an exchange time nor a sequence.

@@ -192,3 +192,21 @@ def test_a_run_that_begins_inside_a_quiet_span_refutes_it_only_without_a_witness
     runs = [Run(10**15, 10**15, 0, 0), Run(2 * 10**15, 2 * 10**15, 199 * S, 199 * S)]
     spans = [Span(0, 221 * S, None, 10**15, is_witnessed), Span(199 * S, 300 * S, None, 2 * 10**15, is_witnessed)]
     assert list(subtract(Range(S, 300 * S), proved(runs, spans))) == [Range(*one) for one in missing]
+
+
+@pytest.mark.parametrize("kind", ["quote", "tick"])
+def test_a_row_that_the_newer_run_has_lost_is_kept_from_the_older_one(kind):
+    times = every(S, 20)
+    sink = Sink(kind)
+    older = run_of(kind, times)
+    newer = run_of(kind, times, 5)
+    sink.take(older[:5], newer[:4], newer[5:])
+    sink.take(older[5:])
+    assert sink.sequences() == list(range(20))
+
+
+def test_quotes_are_kept_although_a_clock_that_was_set_back_gives_later_ones_their_time():
+    times = [*every(S, 12), *(time_ns + S // 2 for time_ns in every(S, 12))]
+    sink = Sink("quote")
+    sink.take(run_of("quote", times, 0, 10, is_dated=False), run_of("quote", times, 10, is_dated=False))
+    assert sink.sequences() == list(range(24))
