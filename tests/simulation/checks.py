@@ -11,7 +11,7 @@ from operator import attrgetter
 import pyarrow.compute as pc
 
 from relay.model.books.stored import read_stretches, sampled
-from relay.model.books.validity import MUTE
+from relay.model.books.validity import DELISTED, MUTE
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 from relay.model.times import parse_iso_ns
@@ -27,7 +27,12 @@ _STALE_MAX = 3 * SECOND
 _MUTE_BOOK = 50 * SECOND
 """The manual's 40 s, and the slowest answer of REST."""
 _QUEUE_MAX = 200
-_CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000, "_BufferedBook._rows": 400}
+_CACHES = {
+    "LocalNumbering._seen": 5_000,
+    "SlotEngine._ended": 1_000,
+    "_BufferedBook._rows": 400,
+    "LogWatermark._times": 65_536,
+}
 _PRODUCT = ("relay.", "ingestors.")
 
 
@@ -87,7 +92,9 @@ def progress(world, from_ns, end_ns):
     for feed in Counter(wanted) - running:
         yield f"progress: {feed} does not run"
     realtime = world.manager.service._realtime
-    yield from (f"progress: {feed} has no standby" for feed in realtime.standby_feeds if not realtime.has_standby(feed))
+    for feed in realtime.standby_feeds:
+        if not realtime.has_standby(feed) and not _has_shadow_of_delisted_market(world, feed):
+            yield f"progress: {feed} has no standby"
     for problems in world.manager.service._recorder.health.problems.values():
         for problem in (one for one in problems if not _is_last_row_lost(world, one, from_ns, end_ns)):
             yield f"progress: {problem.place} is still reported: {problem.reason}"
@@ -261,7 +268,11 @@ def _quotes(world, market):
     changes = Counter(sequence_of(row) for before, row in pairwise(rows) if row.number == before.number + 1)
     yield from (f"safety: {feed} has the quote {one} twice" for one, count in changes.items() if count > 1)
     for run in world.tables.runs(feed):
-        sequences = [sequence_of(world.tables.rows[feed][number]) for number in range(run.first, run.last + 1)]
+        quotes = [world.tables.rows[feed][number] for number in range(run.first, run.last + 1)]
+        sequences = list(map(sequence_of, quotes))
+        if not quotes[0].sequence and sequences[0] in sequences[1:2]:
+            # The first quote has come by REST, and has overtaken the stream's message of the same change.
+            del sequences[0]
         if sequences != sorted(set(sequences)):
             yield f"safety: the run of {feed} from {_at(run.first_ns)} repeats a quote"
         elif any(one not in stored for one in range(sequences[0], sequences[-1])):
@@ -325,6 +336,13 @@ def _is_of_unseen_listing(world, market, trade):
     unserved = len(market.trades) - len(market.served)
     last = next((one.serial - 1 for one in market.trades[trade.serial : unserved] if one.trade_id == 1), unserved)
     return trade.serial <= unserved and all(row.amount > last for row in world.tables.rows[market.ticker].values())
+
+
+def _has_shadow_of_delisted_market(world, feed):
+    """An ingestor learns only from its next list of markets that a market is back."""
+    shadows = (one.live.attempts[feed].feed for one in world.ingestors if feed in one.live.attempts)
+    is_recent = world.scheduler.now < world.tables.changed_ns.get(split_feed(feed)[0], 0) + 2 * HOUR
+    return is_recent and any(one.reason(one.phase) == DELISTED for one in shadows)
 
 
 def _awaits_listing(world, ticker):

@@ -14,6 +14,10 @@ from tests.support.seeds import new_seeds
 
 SEEDS = (1, 2, 3, 4, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (5, 6, 39, 40)))
 """The first four have each combination of lanes and of quotes with a time."""
+FAILED_ONCE = (
+    *(295211918, 295211922, 295211940, 295211985, 719904784, 828012033),
+    *(1610735115, 1937048172, 1952186786, 2877393475, 3780778076),
+)
 
 
 def _storm_and_calm(seed, minutes=5):
@@ -33,7 +37,7 @@ def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("seed", [719904784, 828012033, 1610735115, 1937048172, 1952186786, 2877393475, 3780778076])
+@pytest.mark.parametrize("seed", FAILED_ONCE)
 def test_seeds_that_have_found_a_fault(seed):
     _storm_and_calm(seed, minutes=10)
 

@@ -25,6 +25,7 @@ __all__ = ["BOOK_RUNS_MAX", "HigherGrades", "grade_time"]
 
 BOOK_RUNS_MAX = 4_000
 """The most runs of books whose last rows one call reads. The shortest others count as received."""
+_FIRST_IDS = (0, 1)
 
 
 class HigherGrades(NamedTuple):
@@ -64,13 +65,16 @@ def grade_time(
 def _proved_trades(ticker: str, evidence: Evidence) -> list[Range]:
     """Return the time between consecutive ids, and that of fetches.
 
-    An archive proves its time only with consecutive ids, because nothing else would show a missing line.
+    An archive proves its time only with consecutive ids, because nothing else would show a missing line. Nothing
+    proves the time before a market's first id, because an exchange may serve no trade of an earlier listing.
     """
     runs = joined(evidence.runs)
     between = [Range(run.first_ns + 1, run.last_ns) for run in runs if has_exchange_ids(run)]
     has_ids = not has_local_numbers(ticker)
     fetched = (span for span in evidence.spans if span.source != FEED and not file_of(span.source))
-    return between + [_range_of(span) for span in fetched if has_ids or span.source == API]
+    pages = RangeArray.of([_range_of(span) for span in fetched if has_ids or span.source == API])
+    before_first = [Range(0, run.first_ns) for run in runs if run.first in _FIRST_IDS]
+    return [*between, *pages.without(before_first)]
 
 
 def _confirmed_books(evidence: Evidence, within: Range, runs_max: int) -> Sequence[Range]:

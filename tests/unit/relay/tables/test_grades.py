@@ -33,6 +33,12 @@ def test_consecutive_ids_prove_their_time_and_the_quiet_time_after_them_is_recei
     assert graded(TICK, "A/B.BINANCE", [Run(1, 7, 9, 50)], [quiet]) == [(10, 50, "proved"), (50, 80, "received")]
 
 
+@pytest.mark.parametrize(("first_id", "grade"), [(1, "received"), (2, "proved")])
+def test_a_fetch_proves_no_time_before_the_first_id_of_a_market(first_id, grade):
+    fetched = Span(0, 80, source="api")
+    assert graded(TICK, "A/B.BINANCE", [Run(first_id, 7, 9, 50)], [fetched])[0][::2] == (0, grade)
+
+
 def test_a_better_grade_is_greater():
     assert sorted(map(Grade, ["proved", "missing", "checked", "received"])) == list(Grade)
     assert not Grade.RECEIVED >= "checked"
