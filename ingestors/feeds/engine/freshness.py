@@ -130,6 +130,9 @@ class ConnectionFreshness:
         self._frame_ns = now_ns
         self._delay_ns = 0
         self._prompt_since_ns: int | None = None
+        self._data_since_ns: int | None = None
+        """When the first data came after the connection had become prompt."""
+        self._has_undated_data = False
         self._late_since_ns: int | None = None
         self._has_data = False
         self._unanswered: deque[tuple[int, int]] = deque(maxlen=64)
@@ -200,6 +203,9 @@ class ConnectionFreshness:
     def on_data(self, time_ns: int, received_ns: int, now_ns: int, *, is_first: bool = False) -> None:
         """Measure the delay of market data. ``time_ns`` is the exchange's time or 0; ``received_ns`` is wall time."""
         self._has_data = True
+        self._has_undated_data = self._transits.recent_ns is None and not time_ns
+        if self._data_since_ns is None:
+            self._data_since_ns = now_ns
         if time_ns:
             self._transits.take(time_ns, now_ns, is_fresh=not is_first and received_ns - time_ns < _REPLAY_NS)
             self._update_delay(now_ns)
@@ -215,7 +221,7 @@ class ConnectionFreshness:
         if now_ns - self._frame_ns >= STALE_NS:
             self.stale_reason = SILENT
             self._prompt_since_ns = None
-        elif self.stale_reason and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= SETTLE_NS:
+        elif self.stale_reason and self._has_settled(now_ns):
             self.stale_reason = ""
         return self.stale_reason
 
@@ -251,6 +257,20 @@ class ConnectionFreshness:
             return False
         return now_ns - self._pinged_ns >= _DEAD_NS
 
+    def _has_settled(self, now_ns: int) -> bool:
+        """Return whether frames have been prompt for long enough.
+
+        An exchange that resumes may answer pings well before it sends its backlog. Without timestamps nothing would
+        show that the backlog is late, so the wait then begins with the first data, if any comes soon.
+        """
+        since_ns = self._prompt_since_ns
+        if since_ns is None:
+            return False
+        if self._has_undated_data:
+            latest_ns = since_ns + _DELAY_EXPIRY_NS
+            since_ns = latest_ns if self._data_since_ns is None else min(self._data_since_ns, latest_ns)
+        return now_ns - since_ns >= SETTLE_NS
+
     def _allow_for_pause(self, now_ns: int) -> None:
         """Treat a process pause as an unanswered ping, since frames before the next pong may have waited that long."""
         if now_ns - self._frame_ns > _PROCESS_PAUSE_NS and not self._unanswered:
@@ -265,6 +285,7 @@ class ConnectionFreshness:
             self._prompt_since_ns = None
         elif self._prompt_since_ns is None:
             self._prompt_since_ns = now_ns
+            self._data_since_ns = None
 
     def _ping_delay_ns(self, now_ns: int) -> int:
         if self._round_trip_ns is None:

@@ -33,3 +33,19 @@ def test_a_backlog_without_timestamps_is_late_until_a_pong_has_followed_it(is_ti
     proof.on_pong(number, 46 * S)
     proof.on_frame(46 * S)
     assert proof.check(47 * S) == ""
+
+
+@pytest.mark.parametrize(("backlog_ms", "fresh_ms"), [(0, 300), (900, 1_200), (None, 2_300)])
+def test_a_backlog_without_timestamps_is_late_although_a_pong_has_come_well_before_it(backlog_ms, fresh_ms):
+    ms = S // 1_000
+    proof = ConnectionFreshness(0)
+    proof.on_pong(proof.on_ping(0), 1)
+    proof.on_frame(1)
+    proof.on_data(0, 1, 1)
+    proof.on_pong(proof.on_ping(4 * S), 5 * S)
+    proof.on_frame(5 * S)
+    if backlog_ms is not None:
+        proof.on_frame(5 * S + backlog_ms * ms)
+        proof.on_data(0, 1, 5 * S + backlog_ms * ms)
+    assert proof.check(5 * S + (fresh_ms - 1) * ms)
+    assert not proof.check(5 * S + fresh_ms * ms)
