@@ -54,7 +54,8 @@ def grid_notices(grid: AssetGrid, *, only_quotes: bool = False) -> list[str]:
             texts.append(f"has no quote at any of these times, by the clock {grid.plan.query.clock!r}")
         uncounted = grid.times[1:][lacks_interest[index]]
         if len(uncounted) and not only_quotes:
-            within = f"from {format_ns(int(uncounted[0]))} to {format_ns(int(uncounted[-1]))}"
+            first = format_ns(int(uncounted[0]))
+            within = f"at {first}" if len(uncounted) == 1 else f"from {first} to {format_ns(int(uncounted[-1]))}"
             texts.append(f"is not in the total of open interest {within}: {_NO_INTEREST}")
         notices += [f"{market.ticker} {text}" for text in texts]
     return [*notices, *_unpriced_interest(grid), *name_notices(grid), *value_notices(grid).values()]

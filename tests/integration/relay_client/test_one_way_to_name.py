@@ -261,7 +261,9 @@ def test_the_other_routes_take_an_asset(http):
     assert (
         sorted({one["ticker"] for one in http.get("/api/inventory?tickers=ADA&tickers=ADA/*").json()["series"]}) == ADA
     )
+    assert sorted({one["ticker"] for one in http.get("/api/inventory?ticker=ADA").json()["series"]}) == ADA
     assert http.get("/api/verdicts?tickers=ADA&last=30d").json()["days"] == []
+    assert http.get("/api/verdicts?ticker=ADA&last=30d").json()["days"] == []
     for name in ROUTES_WITHOUT_ROWS:
         assert "found no stored" in http.get(f"/api/{name}", params=TIMES | {"ticker": "ADA"}).text
 

@@ -129,7 +129,8 @@ def _recorded_perpetuals(tables: Tables, *, asset: str, allowed: tuple[str, ...]
     if len({one.name.exchange for one in recorded}) < 2:
         found = ", ".join(one.ticker for one in recorded) or "none"
         raise PeerError(
-            f"expected recorded perpetuals of {plan.query.asset} on at least two exchanges, found {found}; "
+            f"expected recorded perpetuals of {plan.query.asset} on at least two exchanges, each with the kind "
+            f"`derivative`, found {found}; "
             f"run `relay record add {plan.query.asset}` and wait two minutes, or name the markets",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )

@@ -60,6 +60,9 @@ _SPANS_MAX = 200
 _WAIT_SECONDS = 120
 _HOLES_WAIT_SECONDS = 3
 _Names = Annotated[list[MarketName], Query(min_length=1, max_length=NAMES_MAX, description=NAMES_HELP)]
+_OtherNames = Annotated[
+    list[MarketName] | None, Query(max_length=NAMES_MAX, description="In place of `tickers`, as on other routes")
+]
 _Within = Annotated[
     str | None,
     Query(
@@ -188,6 +191,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         days: Annotated[int, Query(ge=1, le=366)] = 42,
         within: _Within = None,
         *,
+        ticker: _OtherNames = None,
         grades: Annotated[bool, Query(description="Also tell the grades, which takes longer")] = False,
         offset: Annotated[int, Query(ge=0, description="Skip so many series")] = 0,
         limit: Annotated[int, Query(ge=1, le=_SERIES_MAX, description="The most series to list")] = _SERIES_MAX,
@@ -195,8 +199,9 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         """What is stored, with the completeness of each day up to `last_day` (today), and of each part of `within`."""
         caller = require_access(Role.READ)
         now = datetime.now(UTC)
+        names = ticker or tickers
         with attribute_errors_to_parameter("tickers"):
-            stored = await run_async(read_series(client._context, tickers, with_grades=grades, timeout_s=None))
+            stored = await run_async(read_series(client._context, names, with_grades=grades, timeout_s=None))
         found = [one for one in stored if caller.may_use(one.ticker)]
         found = await run_async(cover_holes_after_market_end(client._context, found))
         if within == "fit":

@@ -30,6 +30,7 @@ class VerdictsQuery(BaseModel):
     model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
 
     tickers: list[MarketName] = Field(["*"], min_length=1, max_length=NAMES_MAX, description=NAMES_HELP)
+    ticker: list[MarketName] = Field([], max_length=NAMES_MAX, description="In place of `tickers`, as on other routes")
     start: str | None = Field(None, max_length=64, description="Inclusive; the first day by default")
     end: str | None = Field(None, max_length=64, description="Exclusive; after the last day by default")
     last: str | None = Field(None, max_length=64, description="Instead of start: 15m, 6h or 7d before the end")
@@ -94,7 +95,7 @@ def verdict_routes(client: AsyncClient) -> APIRouter:
         span = query.span()
         with attribute_errors_to_parameter("tickers"):
             read = read_named_verdicts(
-                client._context, query.tickers, span, verdict=query.verdict or "", timeout_s=None
+                client._context, query.ticker or query.tickers, span, verdict=query.verdict or "", timeout_s=None
             )
             days = [day for day in await run_async(read) if caller.may_use(day.ticker)]
         return Verdicts(days=list(map(_day_verdict, days)), differences=_newest_differences(days))
