@@ -26,7 +26,7 @@ __all__ = ["data_page", "support_page"]
 _FACTS = tomllib.loads(Path(__file__).with_name("fields.toml").read_text(encoding="utf-8"))
 _DATA_HEAD = """\
 The columns of the tables in the namespace `market`, which [SQL](export.md) and `to_arrow()` return. The SDK's objects
-have [similar attributes](api.md).
+have [similar attributes](api.md). SQL's `ohlc` leaves out the columns that say how and when a bar was stored.
 
 - Times are UTC. A column that ends in `_ns` counts nanoseconds since 1970; a timestamp has microseconds.
 - Prices are in the quote asset, and exact.
