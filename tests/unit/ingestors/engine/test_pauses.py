@@ -42,8 +42,9 @@ def test_a_backlog_without_timestamps_is_late_although_a_pong_has_come_well_befo
     proof.on_pong(proof.on_ping(0), 1)
     proof.on_frame(1)
     proof.on_data(0, 1, 1)
-    proof.on_pong(proof.on_ping(4 * S), 5 * S)
-    proof.on_frame(5 * S)
+    for number in [proof.on_ping(seconds * S) for seconds in (1, 2, 3)]:
+        proof.on_pong(number, 5 * S)
+        proof.on_frame(5 * S)
     if backlog_ms is not None:
         proof.on_frame(5 * S + backlog_ms * ms)
         proof.on_data(0, 1, 5 * S + backlog_ms * ms)
