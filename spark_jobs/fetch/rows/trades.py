@@ -98,7 +98,16 @@ def _quote_amounts(message: market_pb2.PastRows, prices: Any, amounts: Any) -> t
     if not message.contract_size:
         decimals = message.price_decimals + message.amount_decimals
         lacking = (prices > INT64_MAX // amounts) | (decimals > STORED_DECIMALS)
-        return prices * amounts, np.full(len(prices), decimals), lacking
+        units = prices * amounts
+        places = np.full(len(prices), decimals)
+        # All trades of a page have the decimals of its finest one, so a product may fit without its trailing zeros.
+        for index in np.flatnonzero(lacking).tolist():
+            exact, exact_places = _without_trailing_zeros(int(prices[index]) * int(amounts[index]), decimals)
+            if exact <= INT64_MAX and exact_places <= STORED_DECIMALS:
+                units[index] = exact
+                places[index] = exact_places
+                lacking[index] = False
+        return units, places, lacking
     unit = AmountUnit(Decimal(message.contract_size), message.is_inverse)
     quotes = [
         unit.scaled_quote(price, message.price_decimals, amount, message.amount_decimals)
@@ -106,3 +115,10 @@ def _quote_amounts(message: market_pb2.PastRows, prices: Any, amounts: Any) -> t
     ]
     units = np.array([min(one, INT64_MAX) for one, _ in quotes], np.int64)
     return units, np.array([places for _, places in quotes], np.int64), units == INT64_MAX
+
+
+def _without_trailing_zeros(units: int, decimals: int) -> tuple[int, int]:
+    while decimals and not units % 10:
+        units //= 10
+        decimals -= 1
+    return units, decimals

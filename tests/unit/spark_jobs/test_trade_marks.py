@@ -2,7 +2,9 @@
 
 import json
 from dataclasses import replace
+from decimal import Decimal
 
+import numpy as np
 import pytest
 
 from ingestors.exchanges.deribit.socket import DeribitTrades
@@ -10,7 +12,7 @@ from ingestors.exchanges.hyperliquid.socket import HyperliquidTrades
 from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.fetch.engine.past_trades import TradeIdRangeCursor, trades_to_column_runs
 from relay.model.ranges import Range
-from relay.protocol.v1.market_pb2 import Tick
+from relay.protocol.v1.market_pb2 import PastRows, Tick
 from spark_jobs.fetch.rows.trades import trade_rows
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.decode import TickRows
@@ -65,3 +67,19 @@ def test_a_fetched_block_trade_is_marked():
     [run] = trades_to_column_runs(trades_of(deribit))
     [record] = TradeIdRangeCursor(Range(0, 2**62), 7, 8, quiet_until_ns=0).take(run)
     assert trade_rows(RECORD, record)["is_block"].to_pylist() == [None, True]
+
+
+def test_a_fetched_trade_has_its_quote_amount_although_another_of_its_page_has_many_decimals():
+    def column(*values):
+        return np.array(values, "<i8").tobytes()
+
+    page = PastRows(
+        ticker=TICKER,
+        times=column(1, 2),
+        prices=column(50_008_000_000, 50_008_000_001),
+        amounts=column(809_545_000_000, 809_545_000_001),
+        taker_buys=bytes(2),
+        price_decimals=8,
+        amount_decimals=8,
+    )
+    assert trade_rows(RECORD, page)["quote_amount"].to_pylist() == [Decimal("4048372.636"), None]
