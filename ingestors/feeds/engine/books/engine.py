@@ -412,6 +412,10 @@ class BookEngine:
             return
         levels.take_changes()
         known = journal.levels
+        time_ns = snapshot.time_ns
+        if time_ns and known is not None and journal.is_dated and _are_equal(known, levels):
+            # A quiet book's snapshot may have the time of its last change, which an earlier snapshot has passed.
+            time_ns = max(time_ns, journal.time_ns)
         if self._has_missed_updates(snapshot, levels):
             journal.invalidate(MUTE, snapshot.received_ns)
         elif not deltas:
@@ -428,7 +432,7 @@ class BookEngine:
         self.limit = snapshot.limit
         was_crossed = journal.crossed_ns > 0
         sequence = deltas[-1].sequence if deltas else snapshot.sequence
-        journal.snapshot(levels, snapshot.time_ns, snapshot.received_ns, sequence, bounds, depth=snapshot.depth)
+        journal.snapshot(levels, time_ns, snapshot.received_ns, sequence, bounds, depth=snapshot.depth)
         if journal.levels is None:
             if not was_valid:
                 self._schedule.on_failed()
@@ -447,9 +451,11 @@ class BookEngine:
         # An exchange that sends only whole books has no grade above "received".
         if known is None or not (has_deltas or facts_of(snapshot.ticker).books in BOOK_GRADES):
             return
-        if snapshot.sequence is not None and snapshot.sequence == journal.sequence:
-            return
         is_same_connection = snapshot.connection == self._connection
+        has_same_sequence = snapshot.sequence is not None and snapshot.sequence == journal.sequence
+        # Two connections may each count from the same number.
+        if has_same_sequence and (is_same_connection or not _have_other_best(known, levels)):
+            return
         step = (snapshot.sequence or 0) - (journal.sequence or 0)
         if _are_equal(known, levels):
             # Lost updates may have cancelled each other. Only ids that rise by one show that there were any.
@@ -458,7 +464,8 @@ class BookEngine:
         else:
             # A replaced connection has been waited for, so what it still lacks is lost.
             is_loss = not self._may_replace_one_update(snapshot) if is_same_connection else step > 0
-            is_doubted = is_same_connection or snapshot.sequence is not None
+            was_silent = snapshot.received_ns - journal.received_ns >= MUTE_SILENCE_NS
+            is_doubted = is_same_connection or snapshot.sequence is not None or was_silent
         if is_loss:
             self._count("invalidated")
             journal.invalidate(BEFORE_SNAPSHOT, snapshot.received_ns)
@@ -506,6 +513,10 @@ class BookEngine:
     def _forget_deltas(self) -> None:
         self._buffer.clear()
         self._fetched = None
+
+
+def _have_other_best(one: PriceLevels, other: PriceLevels) -> bool:
+    return one.decimals == other.decimals and one.best() != other.best()
 
 
 def _are_equal(one: PriceLevels, other: PriceLevels) -> bool:

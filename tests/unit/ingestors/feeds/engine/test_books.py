@@ -353,6 +353,27 @@ def test_the_instant_at_which_an_overlapping_run_begins_and_its_quiet_end_are_no
     assert list(proved) == [Range(START_NS + 1, START_NS + 3 * S), Range(START_NS + 3 * S + 1, START_NS + 6 * S)]
 
 
+def replaced_twice(ticker, sequence, bids):
+    """Return the rows of a book whose three connections send a snapshot each, dated with the book's last change."""
+    kept = Kept(ticker, (0, 0), is_fetched=False, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+    for connection, bid in enumerate(bids, 1):
+        received_ns = START_NS + (connection - 1) * 20 * S
+        times = START_NS if bid == bids[0] else START_NS + 18 * S, received_ns
+        fields = {"is_snapshot": True, "sequence": sequence, "connection": connection}
+        kept.engine.on_change(BookChange(ticker, b'[["%d","1"]]' % bid, b'[["9","1"]]', *times, **fields))
+        kept.journal.quiet(received_ns + 15 * S)
+    return table_of(kept.stored)
+
+
+@pytest.mark.parametrize(("ticker", "sequence"), [("A/B.BYBIT", 1), ("A/B.KRAKEN", None)])
+def test_a_new_connection_continues_a_quiet_book_only_if_its_snapshot_is_the_same(ticker, sequence):
+    for bids, runs in {(5, 5, 5): 1, (5, 6, 6): 2}.items():
+        rows = replaced_twice(ticker, sequence, bids)
+        assert len(find_consecutive_runs(rows, "number")) == runs
+        assert missing_of(pager(rows), Range(START_NS, START_NS + 55 * S)) == []
+
+
 def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
     def change(bids, **fields):
         return BookChange("BTC/USDT.BINANCE", bids, b'[["9","1"]]', START_NS, START_NS, **fields)
