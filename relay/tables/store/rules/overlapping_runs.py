@@ -210,7 +210,9 @@ class _TickerRuns:
         sequences = self._combined_column("sequence")[self._firsts]
         if len(known := sequences[theirs][sequences[theirs] > 0]):
             is_undated = times == self._received[run]
-            may_lack |= is_undated & (sequences[run] > 0) & (sequences[run] < known.min())
+            # A run's numbers begin at its start time in microseconds.
+            is_earlier = (sequences[run] < known.min()) & (times // 1_000 < self._numbers[theirs[0]])
+            may_lack |= is_undated & (sequences[run] > 0) & is_earlier
         if may_lack.any():
             keys = self._content_keys(np.flatnonzero(may_lack) + run.start)
             may_lack[may_lack] = keys.is_valid().to_numpy(zero_copy_only=False)
