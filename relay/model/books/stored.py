@@ -56,6 +56,7 @@ HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "
 _BOUND_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("time_ns", "complete_from", "complete_to")))
 _STEPS_BACK_MAX = 4
 """The most crossed whole books that a read steps back over, so that it does not replay all of a long trading halt."""
+_DEFERRED_ROWS_MAX = 50_000
 _WHOLE_BOOK_KINDS = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
@@ -270,7 +271,8 @@ def read_stretch_pages(read: ReadPage, span: Range) -> Iterator[tuple[list[Stret
         while start_ns < limit_ns and newest_ns < span.end_ns - 1:
             rows, start_ns = ahead.pop() if ahead else read(Range(start_ns, limit_ns), None)
             rows = pa.concat_tables([held.pop(), rows]) if held else rows
-            if start_ns == limit_ns < limits_ns[-1] and len(rows) and rows["time_ns"][-1].as_py() < span.end_ns - 1:
+            is_short = start_ns == limit_ns and len(rows) > 0 and rows["time_ns"][-1].as_py() < span.end_ns - 1
+            if start_ns < limits_ns[-1] and (is_short or _may_newest_run_go_on(rows, start_ns)):
                 # Defer this page, because only the next rows show which of two overlapping runs continues.
                 held.append(rows)
                 continue
@@ -280,6 +282,19 @@ def read_stretch_pages(read: ReadPage, span: Range) -> Iterator[tuple[list[Stret
                 next_number = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
                 newest_ns = stretches[-1].until_ns
             yield [part for stretch in stretches for part in crossings.uncrossed_parts(stretch)], start_ns
+
+
+def _may_newest_run_go_on(rows: pa.Table, end_ns: int) -> bool:
+    """Return whether a page's newest run stops before an older one does, but may have further rows after the page.
+
+    A quiet book's snapshot can have the time of its last change, long before the next row of its run.
+    """
+    if not 0 < len(rows) <= _DEFERRED_ROWS_MAX:
+        return False
+    newest = int(rows["number"].to_numpy().argmax())
+    time_ns = rows["time_ns"][newest].as_py()
+    is_passed = end_ns - CHECKPOINT_NS <= time_ns < rows["time_ns"][-1].as_py()
+    return bool(is_passed and rows["kind"][newest].as_py() != "INVALID")
 
 
 def _first_page(read: ReadPage, time_ns: int, limit_ns: int) -> tuple[int, list[tuple[pa.Table, int]]]:

@@ -374,6 +374,21 @@ def test_a_new_connection_continues_a_quiet_book_only_if_its_snapshot_is_the_sam
         assert missing_of(pager(rows), Range(START_NS, START_NS + 55 * S)) == []
 
 
+@pytest.mark.parametrize("page_rows", [1, 2, 3, 5, 100])
+def test_a_run_whose_snapshot_is_dated_before_the_last_runs_end_is_read_whatever_the_pages(page_rows):
+    kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
+    for begin_s in (0, 40, 80):
+        kept.engine.on_connected(START_NS + begin_s * S)
+        times = START_NS, START_NS + begin_s * S
+        kept.engine.on_change(BookChange("T", b'[["5","1"]]', b'[["9","1"]]', *times, is_snapshot=True, sequence=7))
+        for seconds in range(5, 30, 5):
+            kept.journal.quiet(START_NS + (begin_s + seconds) * S)
+        kept.engine.on_disconnected("lost", START_NS + (begin_s + 35) * S)
+    read = pager(table_of(kept.stored), page_rows)
+    for start_s, end_s in ((0, 105), (10, 50), (30, 90), (60, 100)):
+        assert missing_of(read, Range(START_NS + start_s * S, START_NS + end_s * S)) == []
+
+
 def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
     def change(bids, **fields):
         return BookChange("BTC/USDT.BINANCE", bids, b'[["9","1"]]', START_NS, START_NS, **fields)
