@@ -105,6 +105,24 @@ def test_a_book_whose_channel_is_mute_during_the_handover_is_not_continued(mute_
         assert len(world.tables.runs(f"{ticker}|book")) == 2
 
 
+def test_a_feed_whose_messages_are_late_waits_for_its_successor():
+    with _one_ingestor() as world:
+        old = world.ingestors[0]
+        for exchange in world.exchanges.values():
+            exchange.handshake = 5 * SECOND
+        for latency_ms in range(100, 3_500, 100):
+            delay(world, {old.process: latency_ms})
+            world.scheduler.run(200 * MS)
+        world.scheduler.run(10 * SECOND)
+        began_ns = world.scheduler.now
+        _begin(world)
+        run_until(world, lambda: old.process.is_dead)
+        world.scheduler.run(30 * SECOND)
+        assert [*world.scheduler.errors, *checks.safety(world)] == []
+        stored = world.tables.complete_time("BUSY/USDT.BYBIT|book")
+        assert not subtract(Range(began_ns - 10 * SECOND, began_ns + 20 * SECOND), stored)
+
+
 def test_without_another_ingestor_it_stops_at_once():
     with _one_ingestor() as world:
         old = world.ingestors[0]

@@ -25,6 +25,7 @@ from relay.manager.feeds.engine.silences import HeartbeatTimers
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
+from relay.protocol.reasons import LATE
 from relay.protocol.topics import feed_name
 from relay.protocol.v1 import work_pb2
 
@@ -243,7 +244,9 @@ class Handovers:
             handover.due_ns = 0
             self._broker.drop_free_slots(slot.ingestor_id)
         shadow = handover.shadow
-        if message.is_leaving and message.notice and (shadow is None or not shadow.is_ready):
+        # Late messages are still stored, so such a feed waits for its successor like one that works.
+        receives_nothing = bool(message.notice) and not message.notice.endswith(LATE)
+        if message.is_leaving and receives_nothing and (shadow is None or not shadow.is_ready):
             return self._abandon_and_stop_attempt(
                 job, "it receives nothing, so there is nothing to keep", now_ns=now_ns
             )
