@@ -103,7 +103,7 @@ class IngestorSettings(_Base):
     tick_records: Literal["single", "batched", "bundled"] = "single"
     """A log record has one tick, up to 100 (batched), or several markets (bundled); upgrade the log's readers first."""
     native_ticks: bool = True
-    """Let the accelerator, if installed, parse and publish the trades, quotes and book updates that arrive in order."""
+    """Use the accelerator's lanes, if it is installed, for the trades, quotes and book updates that arrive in order."""
     gap_wait_ms: int = Field(default=50, ge=0, le=60_000)
     """How long later trades wait for a missing trade id before a gap is declared."""
     hole_hold_ms: int = Field(default=50, ge=0, le=60_000)
