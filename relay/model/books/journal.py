@@ -256,6 +256,11 @@ class BookJournal:
         """
         if self.is_settled and self._row_ns < time_ns - 1 <= self._timestamps.latest_ns(received_ns) + STEP_NS:
             self._store_empty_delta(time_ns - 1)
+        elif self.is_settled and 0 < time_ns <= self._row_ns:
+            # Reads keep the old run's updates of the shared timestamp only if a row ends that run.
+            end = self._header(BookUpdate.INVALID, self._row_ns)
+            end.reason = "a snapshot begins the next run"
+            self._write(self._number_and_serialize(end, [b""])[0])
         self._number += 1
         self.runs += 1
 

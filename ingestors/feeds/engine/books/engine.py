@@ -411,16 +411,19 @@ class BookEngine:
             self.fail(fault, snapshot.received_ns)
             return
         levels.take_changes()
-        known = journal.levels
+        sequence = deltas[-1].sequence if deltas else snapshot.sequence
+        is_unchanged = journal.levels is not None and _are_equal(journal.levels, levels)
+        has_other_sequence = journal.levels is not None and sequence != journal.sequence
         time_ns = snapshot.time_ns
-        if time_ns and known is not None and journal.is_dated and _are_equal(known, levels):
+        if time_ns and is_unchanged and journal.is_dated:
             # A quiet book's snapshot may have the time of its last change, which an earlier snapshot has passed.
             time_ns = max(time_ns, journal.time_ns)
         if self._has_missed_updates(snapshot, levels):
             journal.invalidate(MUTE, snapshot.received_ns)
         elif not deltas:
             self._mark_skipped_updates(snapshot, levels)
-        elif known is not None and deltas[-1].sequence != journal.sequence and not _are_equal(known, levels):
+        elif has_other_sequence and (_is_graded(snapshot.ticker) or not is_unchanged):
+            # Equal books do not prove that no update is lacking, because lost ones may have cancelled each other.
             journal.end_run_before(snapshot.time_ns, snapshot.received_ns)
         self._snapshot_ns = snapshot.received_ns
         self._may_be_mute = False
@@ -431,7 +434,6 @@ class BookEngine:
         self._count("snapshots")
         self.limit = snapshot.limit
         was_crossed = journal.crossed_ns > 0
-        sequence = deltas[-1].sequence if deltas else snapshot.sequence
         journal.snapshot(levels, time_ns, snapshot.received_ns, sequence, bounds, depth=snapshot.depth)
         if journal.levels is None:
             if not was_valid:
@@ -448,8 +450,8 @@ class BookEngine:
         journal = self.journal
         known = journal.levels
         has_deltas = self._first_sequence is not None or journal.received_ns != self._snapshot_ns
-        # An exchange that sends only whole books has no grade above "received".
-        if known is None or not (has_deltas or facts_of(snapshot.ticker).books in BOOK_GRADES):
+        is_graded = _is_graded(snapshot.ticker)
+        if known is None or not (has_deltas or is_graded):
             return
         is_same_connection = snapshot.connection == self._connection
         has_same_sequence = snapshot.sequence is not None and snapshot.sequence == journal.sequence
@@ -460,7 +462,7 @@ class BookEngine:
         if _are_equal(known, levels):
             # Lost updates may have cancelled each other. Only ids that rise by one show that there were any.
             is_loss = step > 1 and self._first_sequence is not None and self._rises_by_one
-            is_doubted = step > 1 or (step < 0 and is_same_connection)
+            is_doubted = step > 1 or (step < 0 and (is_same_connection or is_graded))
         else:
             # A replaced connection has been waited for, so what it still lacks is lost.
             is_loss = not self._may_replace_one_update(snapshot) if is_same_connection else step > 0
@@ -513,6 +515,11 @@ class BookEngine:
     def _forget_deltas(self) -> None:
         self._buffer.clear()
         self._fetched = None
+
+
+def _is_graded(ticker: str) -> bool:
+    """Return whether a run of a market's book can be more than received. One of only whole books cannot."""
+    return facts_of(ticker).books in BOOK_GRADES
 
 
 def _have_other_best(one: PriceLevels, other: PriceLevels) -> bool:

@@ -2,6 +2,7 @@
 
 import random
 
+import pyarrow as pa
 import pytest
 
 from ingestors.exchanges.binance.books import BinanceQuoteProtocol
@@ -15,6 +16,7 @@ from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCau
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import is_best_within_bounds
 from relay.model.books.stored import missing_of
+from relay.model.books.updates import update_pages
 from relay.model.books.validity import shows_loss, shows_skipped_update
 from relay.model.evidence import find_consecutive_runs
 from relay.model.kinds.registry import BOOK
@@ -116,8 +118,12 @@ def test_no_update_is_skipped_when_a_new_connection_is_ahead_of_the_one_that_it_
     def updates(world):
         [kept] = world.books.values()
         rows = list(map(BookUpdate.FromString, kept.stored))
-        assert [row.number for row in rows] == list(range(rows[0].number, rows[0].number + len(rows)))
-        return [row.timestamp for row in rows if row.kind == BookUpdate.DELTA]
+        # The stand-in for Bybit counts each connection's updates from 1, so no sequence links two of its connections.
+        assert kept.journal.runs == (world.hub.connects if api == "bybit" else 1)
+        times = Range(rows[0].timestamp, rows[-1].timestamp)
+        assert missing_of(pager(table_of(kept.stored)), times) == []
+        read = pa.concat_tables(page for page, _, _ in update_pages(pager(table_of(kept.stored)), times))
+        return [row["time_ns"] for row in read.to_pylist() if row["kind"] == "DELTA"]
 
     def world():
         return BookWorld(api, ["BTC"], tracks_freshness=True).run(10)
@@ -300,13 +306,13 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
         pytest.param(1, 55, 6, True, 2, id="lost updates that cancel each other"),
         pytest.param(1, 1, 6, False, 2, id="restarted and unchanged"),
         pytest.param(1, 52, 6, False, 1, id="unchanged"),
-        pytest.param(2, 1, 6, False, 1, id="unchanged, on a connection with numbers of its own"),
+        pytest.param(2, 1, 6, False, 2, id="unchanged, on a connection with numbers of its own"),
     ],
 )
 def test_the_time_before_a_snapshot_that_skips_updates_is_never_proved(connection, sequence, bid, is_missing, runs):
     def change(seconds, bids, **fields):
         time_ns = START_NS + seconds * S
-        return BookChange("T", bids, b'[["9","1"]]', time_ns, time_ns, **{"connection": 1} | fields)
+        return BookChange("A/B.BYBIT", bids, b'[["9","1"]]', time_ns, time_ns, **{"connection": 1} | fields)
 
     kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
     kept.engine.on_connected(START_NS)
