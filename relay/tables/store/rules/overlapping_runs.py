@@ -208,7 +208,8 @@ class _TickerRuns:
         for index in np.flatnonzero(np.diff(self._numbers[theirs]) > 1).tolist():
             may_lack |= (times > self._times[theirs[index]]) & (times < self._times[theirs[index + 1]])
         sequences = self._combined_column("sequence")[self._firsts]
-        if len(known := sequences[theirs][sequences[theirs] > 0]):
+        known = sequences[theirs][sequences[theirs] > 0]
+        if len(known):
             is_undated = times == self._received[run]
             # A run's numbers begin at its start time in microseconds.
             is_earlier = (sequences[run] < known.min()) & (times // 1_000 < self._numbers[theirs[0]])
