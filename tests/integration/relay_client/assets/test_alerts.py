@@ -54,7 +54,7 @@ def test_an_asset_stands_for_its_recorded_perpetuals_without_a_namesake(client):
 
 
 def test_an_asset_on_one_exchange_is_refused(client):
-    with pytest.raises(PeerError, match=r"two exchanges, found LONE/USDT:USDT\.BYBIT; run `relay record add LONE`"):
+    with pytest.raises(PeerError, match=r"`derivative`, found LONE/USDT:USDT\.BYBIT; run `relay record add LONE`"):
         client.triggers.register(when("LONE").funding_spread().crosses_above("0.0005"))
 
 
