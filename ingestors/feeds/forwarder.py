@@ -29,6 +29,8 @@ _REFUSAL_CHARACTERS_MAX = 400
 _ADOPT_EVERY_NS = 5_000_000_000
 _SILENCE_NS = 5_000_000_000
 """After this long without an answer, records go to disk. The producer would hold minutes of them in memory."""
+_OVERDUE_NS = 1_000_000_000
+"""At a stop, a log that has not answered for this long is not expected to take the records that are on their way."""
 
 
 class LogForwarder:
@@ -67,8 +69,8 @@ class LogForwarder:
         self._collected_bytes_max = min(_COLLECTED_BYTES_MAX, spill.bytes_max // 10)
         """Collected entries must fit into the spill, in case the log does not take them."""
         self._record_numbers = count()
-        self._unacknowledged: dict[int, int] = {}
-        """For each log record on its way, oldest first, a value of :attr:`appended` that precedes all its entries."""
+        self._unacknowledged: dict[int, tuple[int, Sequence[LogEntry]]] = {}
+        """For each log record on its way, oldest first: a value of :attr:`appended` before it, and its entries."""
         self._unacknowledged_entries = 0
         self._refused: deque[LogEntry] = deque()
         self._refusals: dict[tuple[str, bytes], str] = {}
@@ -113,7 +115,7 @@ class LogForwarder:
     @property
     def _answered(self) -> int:
         """A value of :attr:`appended` up to which no entry waits for the log's answer."""
-        return next(iter(self._unacknowledged.values()), self._sent)
+        return next((appended for appended, _ in self._unacknowledged.values()), self._sent)
 
     @property
     def is_spill_half_full(self) -> bool:
@@ -161,9 +163,18 @@ class LogForwarder:
         self._counters.set("live.spill.damaged", self._spill.damaged)
 
     def close(self) -> None:
-        """Send the collected entries and close the spill; what waits there stays for the next start."""
+        """Send the collected entries, and keep in the spill for the next start what the log has not taken."""
         self._send_collected()
+        self._process_append_results()
+        for entry in chain(self._overdue_entries(), self._refused):
+            self._spill.append_accepted(entry)
         self._spill.close()
+
+    def _overdue_entries(self) -> Iterator[LogEntry]:
+        """Yield the entries that only the producer's memory may have. If it still delivers them, they are repeats."""
+        if self._is_silent or self._monotonic_ns() - self._waiting_since_ns >= _OVERDUE_NS:
+            for _, entries in self._unacknowledged.values():
+                yield from entries
 
     def _adopt_orphaned_spills(self) -> None:
         if (now_ns := self._monotonic_ns()) - self._adopted_ns >= _ADOPT_EVERY_NS:
@@ -301,7 +312,7 @@ class LogForwarder:
             return False
         except RelayError as error:
             return self._count_refusal_or_drop(members, error)
-        self._unacknowledged[number] = self._sent
+        self._unacknowledged[number] = self._sent, members
         self._unacknowledged_entries += len(members)
         return True
 

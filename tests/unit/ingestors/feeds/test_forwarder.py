@@ -211,7 +211,7 @@ def test_spilled_records_outlast_a_crash_until_the_log_has_them_all(world, tmp_p
         else:
             world.log.late[index].set_exception(StorageError("refused"))
         world.forwarder.turn()
-    world.forwarder.close()
+    world.spill.close()
     successor = World(tmp_path)
     successor.forwarder.turn()
     assert successor.logged() == replayed
@@ -228,10 +228,39 @@ def _put_one_a_second(world, numbers):
 def test_a_crash_during_a_silence_of_the_log_loses_only_its_first_seconds(world, tmp_path):
     world.log.late = []
     _put_one_a_second(world, range(60))
-    world.forwarder.close()
+    world.spill.close()
     successor = World(tmp_path)
     successor.forwarder.turn()
     assert successor.logged() == list(range(5, 60))
+
+
+@pytest.mark.parametrize("seconds", [3, 60])
+def test_a_stop_during_a_silence_of_the_log_loses_nothing(world, tmp_path, seconds):
+    world.log.late = []
+    _put_one_a_second(world, range(seconds))
+    world.forwarder.close()
+    successor = World(tmp_path)
+    successor.forwarder.turn()
+    assert set(successor.logged()) == set(range(seconds))
+
+
+def test_a_stop_keeps_a_record_that_the_log_has_given_back(world, tmp_path):
+    world.log.late = []
+    world.put([1])
+    world.forwarder.turn()
+    world.log.is_away = True
+    world.log.late.pop().set_exception(RetryableError("timed out"))
+    world.forwarder.close()
+    successor = World(tmp_path)
+    successor.forwarder.turn()
+    assert successor.logged() == [1]
+
+
+def test_a_stop_beside_a_log_that_answers_leaves_no_spill(world, tmp_path):
+    world.log.late = []
+    world.put([1])
+    world.forwarder.close()
+    assert not list(tmp_path.glob("*.spill"))
 
 
 def test_one_silent_partition_does_not_hold_up_the_others(world):
