@@ -174,7 +174,12 @@ class HealthAudit:
             if not due or world.tables.has_row(feed, due[-1].time_ns, 2**63):
                 continue
             is_lost = kind == "tick" and _is_lost_for_good(world, market, due[-1])
-            if not is_lost and not _may_be_mute(world, feed, now) and not _awaits_poll(world, market, due):
+            # What a poll has fetched is reported as unstored no sooner than any other row.
+            is_stalled = world.tables.is_away or world.tables.is_lagging or world.log.is_away
+            is_mute = _may_be_mute(world, feed, now) or (
+                is_stalled and _may_be_mute(world, feed, now - _REPORTED_WITHIN)
+            )
+            if not is_lost and not is_mute and not _awaits_poll(world, market, due):
                 self.violations.append(f"health: at {_at(now)}, {feed} stores nothing and has no problem")
                 self._healthy_since[feed] = now
 
@@ -265,8 +270,9 @@ def _quotes(world, market):
     rows = sorted(world.tables.rows[feed].values(), key=attrgetter("number"))
     stored = Counter(map(sequence_of, rows))
     # A subscription begins with the present state, which an earlier one may have had.
-    changes = Counter(sequence_of(row) for before, row in pairwise(rows) if row.number == before.number + 1)
-    yield from (f"safety: {feed} has the quote {one} twice" for one, count in changes.items() if count > 1)
+    changes = (row for before, row in pairwise(rows) if row.number == before.number + 1)
+    copies = Counter(sequence_of(row) for row in changes if not _has_time_of_wrong_clock(world, market, row))
+    yield from (f"safety: {feed} has the quote {one} twice" for one, count in copies.items() if count > 1)
     for run in world.tables.runs(feed):
         quotes = [world.tables.rows[feed][number] for number in range(run.first, run.last + 1)]
         sequences = list(map(sequence_of, quotes))
@@ -284,6 +290,12 @@ def _quotes(world, market):
         for book in _between(market.books, span.start_ns, span.end_ns):
             if book.sequence not in stored:
                 yield f"safety: {feed} is called complete at {_at(book.time_ns)}, and lacks a quote"
+
+
+def _has_time_of_wrong_clock(world, market, quote):
+    """Copies of a quote are looked for near its time. Without the exchange's time, it has that of a host's clock."""
+    error_ns = quote.timestamp - market.books[sequence_of(quote) - 1].time_ns
+    return any(abs(error_ns - step_ns) < _STALE_MAX for step_ns in world.faults.clock_steps)
 
 
 def _book_reader(world, ticker):

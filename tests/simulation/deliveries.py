@@ -107,6 +107,9 @@ class DeliveryAudit:
 
 def _can_store(attempt, socket, ticker, content):
     """A delta means nothing without a book, and an ended subscription's last messages have no place in any run."""
+    if not attempt.feed._is_leased():
+        # The manager has never confirmed the attempt, or has replaced it. It ends in the loop's next iteration.
+        return False
     if socket.kind == "book" and attempt.feed.is_interrupted:
         return False
     if socket.kind == "book" and content[0] <= (attempt.feed._journal.sequence or 0):

@@ -25,6 +25,7 @@ class Faults:
         muted: when each ticker's channel has fallen mute.
         without_series: tickers whose ids have started again before the manager had heard of any (decision 0073).
         without_rest: from when to when each exchange has answered no request.
+        clock_steps: by how much an ingestor's clock has been wrong.
         without_room: from when to when records could be kept nowhere.
     """
 
@@ -33,6 +34,7 @@ class Faults:
         self.muted = {}
         self.without_series = set()
         self.without_rest = {name: [] for name in world.exchanges}
+        self.clock_steps = set()
         self.without_room = []
         self._world = world
         self._random = world.random
@@ -227,6 +229,8 @@ class Faults:
         sizes = (5 * SECOND, MINUTE, 8 * MINUTE, 5 * HOUR if part is self._world.manager else 30 * SECOND)
         # Timers fire on a grid, so after a step of whole seconds two runs could start at the same microsecond.
         part.host.offset = step or self._random.choice(sizes) * self._random.choice((-1, 1)) + SECOND // 7
+        if part is not self._world.manager:
+            self.clock_steps.add(part.host.offset)
         yield f"{getattr(part, 'name', 'manager')} by {part.host.offset // SECOND} s"
         part.host.offset = 0
 

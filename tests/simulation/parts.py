@@ -50,6 +50,7 @@ from tests.support.stored.tables import coverage_row
 RECORDED_KINDS = ("tick", "book", "quote")
 HANDOVER = 90 * SECOND
 _SLOTS = 24
+_SEGMENT_ENTRIES = 100
 
 
 @contextmanager
@@ -256,16 +257,26 @@ class _Link:
 
 
 class _Spill:
-    """A process's view of the spill, which outlives it."""
+    """A process's view of the spill, which outlives it. The next process reads each undeleted segment again."""
 
     bytes_max = 1 << 30
     damaged = 0
-    spent = 0
 
     def __init__(self, ingestor):
         self._ingestor = ingestor
         self._entries = ingestor.spill
         self._process = ingestor.process
+        self._entries.extendleft(reversed([entry for segment in ingestor.read_segments for entry in segment]))
+        self._read = ingestor.read_segments = deque([[]])
+
+    @property
+    def spent(self):
+        return len(self._read) - 1
+
+    def delete_consumed_segment(self):
+        self._read.popleft()
+
+    retain_consumed_segment = delete_consumed_segment
 
     def adopt(self):
         pass
@@ -295,7 +306,9 @@ class _Spill:
         return self._entries[0] if self else None
 
     def take(self):
-        self._entries.popleft()
+        self._read[-1].append(self._entries.popleft())
+        if not self._entries or len(self._read[-1]) == _SEGMENT_ENTRIES:
+            self._read.append([])
 
     def close(self):
         pass
@@ -322,6 +335,7 @@ class Ingestor:
         self.host = Host(world.scheduler)
         self.process = None
         self.spill = deque()
+        self.read_segments = ()
         self.spill_max = math.inf
         self._world = world
         self._epoch = 0

@@ -16,6 +16,7 @@ SEEDS = (1, 2, 3, 4, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (5, 
 """The first four have each combination of lanes and of quotes with a time."""
 FAILED_ONCE = (
     *(295211918, 295211922, 295211940, 295211985, 719904784, 828012033),
+    *(700000015, 949682830, 949682848, 949682894),
     *(1610735115, 1937048172, 1952186786, 2877393475, 3780778076),
 )
 
