@@ -20,6 +20,7 @@ class Delivery(NamedTuple):
     number: int
     read_ns: int
     process: object
+    is_clock_behind: bool
 
 
 def sequence_of(quote):
@@ -58,7 +59,7 @@ class DeliveryAudit:
         if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker, content):
             return
         number = content[2] if socket.kind == "tick" else content[0]
-        self._deliveries.append(Delivery(feed, number, now, socket.process))
+        self._deliveries.append(Delivery(feed, number, now, socket.process, ingestor.host.offset < 0))
 
     def violations(self, until_ns):
         """Yield what is wrong with the messages up to a time, and forget those."""
@@ -68,7 +69,7 @@ class DeliveryAudit:
         for one in due:
             if one.number in stored[one.feed]:
                 self.checked += 1
-            elif not self._is_forced_out(one):
+            elif not self._is_forced_out(one) and not self._is_misplaced(one):
                 yield f"kept: {one.feed} has dropped {one.number}, read at {(one.read_ns - START) / SECOND:.1f} s"
         for feed in sorted(stored):
             yield from self._unmarked(feed)
@@ -97,6 +98,10 @@ class DeliveryAudit:
             delay = self._delays.get((feed, row.sequence), 0)
             if delay > _TIMELY_MAX and row.timestamp == row.received_at and number - 1 in rows:
                 yield f"kept: {feed} has {row.sequence} without a mark, although it came {delay / SECOND:.1f} s late"
+
+    def _is_misplaced(self, delivery):
+        """A wrong clock has put a quote without a time into a newer run's span, so the sink took it for a copy."""
+        return delivery.is_clock_behind and delivery.number in self._world.tables.undated_copies[delivery.feed]
 
     def _is_forced_out(self, delivery):
         """Its process was killed before the log had it, or neither the log nor the disk could take it."""

@@ -207,8 +207,10 @@ class Faults:
         for exchange in self._world.exchanges.values():
             for socket in list(exchange.sockets):
                 socket.drop()
-        for process in processes:
-            process.resume()
+        scheduler = self._world.scheduler
+        # Real processes do not wake in the same microsecond, from which each would number its late quotes.
+        for index, process in enumerate(processes):
+            scheduler.at(scheduler.now + index * 3 * MS, process.resume)
 
     def partition(self):
         ingestor = self._random.choice(self._world.ingestors)

@@ -102,6 +102,7 @@ class Tables(MemoryTables):
     Attributes:
         listed, changed_ns: the markets by ticker, and when the status of each was last changed.
         rows, late: messages and late states by their number.
+        undated_copies: the sequences of the quotes without a time that were dropped as another run's.
         conflicts: numbers that two different trades were given.
     """
 
@@ -111,6 +112,7 @@ class Tables(MemoryTables):
         self.changed_ns = {}
         self.rows = defaultdict(dict)
         self.late = defaultdict(dict)
+        self.undated_copies = defaultdict(set)
         self.conflicts = []
         self.is_lagging = False
         self._times = defaultdict(list)
@@ -245,6 +247,9 @@ class Tables(MemoryTables):
         if contested:
             self._contested[feed] = contested
         kept = [messages[index] for index in rows["log_offset"].to_pylist()]
+        if name == "quote":
+            undated = {one.sequence for one in messages if one.timestamp == one.received_at}
+            self.undated_copies[feed] |= undated - {one.sequence for one in kept}
         self._highest[feed] = max([highest, *map(_number, kept)])
         if feed in self._contested and messages[0].timestamp > self._contested[feed][ticker]:
             del self._contested[feed]
