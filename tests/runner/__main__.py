@@ -204,9 +204,12 @@ class Run:
             self._progress_due_s += _PROGRESS_EVERY_S
             journals = {lane.name: lane.entries() for lane in self._lanes}
             say(report.progress(journals, self._elapsed_s()))
-            failed = {entry.test for entries in journals.values() for entry in entries if entry.outcome == "failed"}
-            say(*(f"  failed: {test}" for test in sorted(failed - self._named_failures)))
-            self._named_failures = failed
+            # A lane prints its tracebacks only at its end, which can be an hour away.
+            failed = {
+                one.test: one.reason for entries in journals.values() for one in entries if one.outcome == "failed"
+            }
+            say(*(f"  failed: {test}\n    {failed[test]}" for test in sorted(failed.keys() - self._named_failures)))
+            self._named_failures = set(failed)
         if running and running[0].process:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 running[0].process.wait(0.5)

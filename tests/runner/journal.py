@@ -22,6 +22,7 @@ COLLECTION = "(collection)"
 _BEGUN = "begun"
 _EXIT_S = 120.0
 _READINGS_MAX = 5
+_REASON_CHARACTERS_MAX = 2_000
 _MEASURED_FROM_S = 0.2
 """Listing the processes takes milliseconds, so the CPU time of quick tests is booked on a later one of their file."""
 
@@ -161,4 +162,4 @@ def _reason(report: pytest.TestReport | pytest.CollectReport) -> str:
         return f"expected to fail: {report.wasxfail}"
     if isinstance(report.longrepr, tuple):
         return report.longrepr[2].removeprefix("Skipped: ")
-    return ""
+    return str(getattr(report.longrepr, "reprcrash", ""))[:_REASON_CHARACTERS_MAX]
