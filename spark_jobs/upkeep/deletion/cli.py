@@ -339,7 +339,7 @@ def _run_deletions(settings: JobSettings, deletions: Sequence[Deletion], *, dry_
             click.echo(f"nothing that matches is stored of {', '.join(untouched)}")
         if not first.deleted_source:
             until = format_ns(first.end_ns - first.end_ns % 10**9)
-            click.echo(f"Rows before {until} that were received but are not stored yet go too; --end keeps them.")
+            click.echo(f"Rows before {until} that were received but are not stored yet are deleted too.")
         if first.imported_from and any(tables.has_import_replaced_rows(deletion) for deletion, _ in orders):
             click.echo("This import replaced stored rows. They cannot be restored; fetch or import them again.")
         if not _confirm_deletion(dry_run=dry_run, yes=yes):

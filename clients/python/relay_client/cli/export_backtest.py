@@ -151,7 +151,8 @@ class BacktestExport:
         if events.without_side and self._form == "hftbacktest":
             self._print_note(f"{events.without_side} trades have no side, and fill no order in hftbacktest")
         if events.shift_ns:
-            self._print_note(f"the host's clock was behind, so {events.shift_ns / 1e6:g} ms are added to its times")
+            cause = "a time of receipt is not after its exchange time, which a wrong clock or an estimate can cause"
+            self._print_note(f"{cause}, so {events.shift_ns / 1e6:g} ms are added to all times of receipt")
 
     def _strict_advice(self, missing: _Missing) -> str:
         """Return advice with the options for the longest complete range, omitting kinds that are missing throughout."""
