@@ -18,8 +18,9 @@ from typing import NamedTuple
 
 from relay.errors import RelayError, SettingsError
 from relay.files.captures import is_capture
+from relay.files.options import ReadOptions
 from relay.model.kinds.registry import TICK, kind_word
-from relay.model.periods import DAY_NS, SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, describe
 from relay.model.sources import file_of, file_source
 from relay.model.tickers import parse_ticker
@@ -37,6 +38,9 @@ _DIGEST_LENGTH = 12
 _DIGEST = re.compile(rf"@[0-9a-f]{{{_DIGEST_LENGTH}}}\Z")
 _STORED_KINDS = {"bars": BARS, "trades": TICK.name}
 _LISTED_MAX = 20
+_ZONE_OFFSET_MAX_NS = 14 * HOUR_NS
+_ROUNDING_NS = SECOND_NS
+"""A file's complete time may reach to the end of its last row's second."""
 _Series = tuple[str, str]
 """Ticker and kind."""
 
@@ -121,9 +125,11 @@ def choose_undone_file(file: Path, tables: TableSettings, ticker: str, kind: str
     if not names or file.is_dir():
         return UndoneFile(plain)
     # The records of earlier undos keep a repeated command from going on to the next file of the name.
-    undone = {name for name in _undone_names(tables, ticker) if name != plain and _plain_name(name) == plain}
-    known = names | undone
-    if known == {plain} and file.is_file() and _is_of_another_time(file, stored):
+    undone = {name for name in _undone_names(tables, ticker) if _plain_name(name) == plain}
+    known = names | (undone - {plain})
+    # A file may have been corrected for its time zone since its import, unless this could be a repeated command.
+    shift_ns = 0 if undone else _ZONE_OFFSET_MAX_NS
+    if known == {plain} and file.is_file() and _is_of_another_time(file, stored, shift_ns):
         raise SettingsError(
             f"expected the file that was imported under the name {plain}, but the rows of {file} are of another time; "
             f"nothing was deleted. To delete the imported rows all the same, run:\n{_listed(stored)}"
@@ -145,12 +151,17 @@ def choose_undone_file(file: Path, tables: TableSettings, ticker: str, kind: str
     return UndoneFile(name, f"The rows of other imports of this name stay:\n{_listed(others)}" if others else "")
 
 
-def _is_of_another_time(file: Path, stored: Sequence[_StoredFile]) -> bool:
-    """Return whether a file's rows lie further from all stored rows of its name than a time zone can explain."""
-    times = _times_in_file(file, stored[0].ticker).values()
-    return bool(times) and all(
-        own.end_ns + DAY_NS <= one.span.start_ns or one.span.end_ns + DAY_NS <= own.start_ns
-        for own in times
+def _is_of_another_time(file: Path, stored: Sequence[_StoredFile], shift_ns: int) -> bool:
+    """Return whether the file cannot have held the stored rows of its name, even if its times were shifted."""
+    ticker = stored[0].ticker
+    times = _times_in_file(file, ticker)
+    if not times:
+        times = _times_in_file(file, ticker, timezone="UTC")
+        shift_ns = _ZONE_OFFSET_MAX_NS
+    reach_ns = shift_ns + _ROUNDING_NS
+    return bool(times) and not any(
+        own.start_ns - reach_ns <= one.span.start_ns and one.span.end_ns <= own.end_ns + reach_ns
+        for own in times.values()
         for one in stored
     )
 
@@ -172,9 +183,10 @@ def _recognized_name(file: Path, stored: Sequence[_StoredFile], known: Collectio
     return plain if inside == first else None
 
 
-def _times_in_file(file: Path, ticker: str) -> dict[_Series, Range]:
-    """Return the time of a file's rows by ticker and kind; nothing if it cannot be read without options."""
-    request = ImportRequest([file], None if is_capture(file) else parse_ticker(ticker), skip_bad_rows=True)
+def _times_in_file(file: Path, ticker: str, *, timezone: str = "") -> dict[_Series, Range]:
+    """Return the time of a file's rows by ticker and kind; nothing if it cannot be read without other options."""
+    market = None if is_capture(file) else parse_ticker(ticker)
+    request = ImportRequest([file], market, options=ReadOptions(timezone=timezone), skip_bad_rows=True)
     with closing(ImportStager(None)) as intake:
         try:
             intake.read(request)

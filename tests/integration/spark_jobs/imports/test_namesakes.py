@@ -7,7 +7,7 @@ import pytest
 from relay.errors import SettingsError
 from relay.model.ranges import Range
 from spark_jobs.imports.cli import command as importing
-from tests.integration.spark_jobs.imports.test_import import BTC, bar_file, span, trade_file
+from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, bar_file, span, trade_file
 from tests.integration.spark_jobs.upkeep.test_deletion import Server, traded
 
 
@@ -90,6 +90,32 @@ def test_a_file_of_another_day_that_was_never_imported_undoes_nothing(lake):
     with pytest.raises(SettingsError, match=r"(?s)of another time; nothing was deleted.*--source file:data.csv"):
         undo(lake, saved(lake, "b", bar_file([1_500, 1_501])))
     assert lake.bars("close") == [2, 2]
+
+
+def hourly_bars(day, zone):
+    rows = (f"2023-11-{day}T{hour:02}:00:00{zone},2,2,2,2,2\n" for hour in range(24))
+    return "time,open,high,low,close,volume\n" + "".join(rows)
+
+
+@pytest.mark.parametrize("zone", ["Z", ""])
+def test_the_file_of_the_next_day_undoes_nothing(lake, zone):
+    path = saved(lake, "a", hourly_bars(14, zone))
+    lake.run(importing, path, "--ticker", BTC, *([] if zone else ["--timezone", "Asia/Tokyo"]))
+    with pytest.raises(SettingsError, match="of another time; nothing was deleted"):
+        undo(lake, saved(lake, "b", hourly_bars(15, zone)))
+    undo(lake, path)
+    assert not lake.reader.count_bars(BTC, 3_600, within=EVERYTHING)
+
+
+def test_a_repeated_undo_spares_a_later_file_of_the_name(lake):
+    path = imported(lake, "a", bar_file([0, 1, 2]))
+    undo(lake, path)
+    later = imported(lake, "b", bar_file([2, 3, 4]))
+    with pytest.raises(SettingsError, match="nothing was deleted"):
+        undo(lake, path)
+    assert lake.bars("close") == [2, 2, 2]
+    undo(lake, later)
+    assert lake.bars("close") == []
 
 
 def test_the_only_file_of_a_name_is_undone_after_its_time_zone_was_corrected(lake):
