@@ -30,7 +30,7 @@ from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.tables.errors import SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
+from relay.tables.errors import RESTORE_ADVICE, SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
 from relay.tables.iceberg.checked_scans import CheckedTable
 from relay.tables.iceberg.data_files import day_partition_spec
 from relay.tables.iceberg.definitions import TICKER_BUCKETS, define_table
@@ -237,9 +237,8 @@ def open_table(catalog: Catalog | None, name: str) -> Table | None:
         return None
     except DAMAGE as error:
         raise DamagedTableError(
-            f"table {NAMESPACE}.{name} cannot be opened, its metadata file is missing or damaged "
-            f"({' '.join(str(error).split())[:300]}); run `relay data rebuild-catalog` if the catalog is outdated, "
-            "or restore the table's folder from a backup"
+            f"table {NAMESPACE}.{name} cannot be opened, the catalog is outdated or its metadata file is damaged "
+            f"({' '.join(str(error).split())[:300]}); {RESTORE_ADVICE}"
         ) from error
 
 

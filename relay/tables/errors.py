@@ -8,6 +8,7 @@ from relay.errors import RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
 
 __all__ = [
+    "RESTORE_ADVICE",
     "SET_ASIDE_ADVICE",
     "DamagedFileError",
     "DamagedTableError",
@@ -17,6 +18,10 @@ __all__ = [
 ]
 
 SET_ASIDE_ADVICE = "copy it back from a backup, or run `relay data set-aside` on it, which makes its time missing"
+RESTORE_ADVICE = (
+    "copy that file back from a backup, or restore the whole backup. Otherwise run `relay data rebuild-catalog`, "
+    "which takes the table's newest whole version"
+)
 _NAMED_FILE = re.compile(r"the data file (.+?) is (?:damaged \(|gone\.)")
 
 

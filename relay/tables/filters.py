@@ -184,9 +184,9 @@ def multi_ticker_spans_filter(tickers: Iterable[str], kind: str, within: Range) 
     return And(And(tickers_filter(tickers), EqualTo("kind", kind)), touching)
 
 
-def stated_spans_filter(ticker: str, within: Range) -> BooleanExpression:
-    """Match the trade spans that touch a range and have no trade ids, as ``relay import --complete`` stores them."""
-    return And(spans_filter(ticker, "tick", within), And(IsNull("first_number"), IsNull("last_number")))
+def stated_spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:
+    """Match the spans that touch a range and name no row, as a fill and ``relay import --complete`` store them."""
+    return And(spans_filter(ticker, kind, within), And(IsNull("first_number"), IsNull("last_number")))
 
 
 def spans_of_days_filter(source: str, kinds: Iterable[str], days: Iterable[int]) -> BooleanExpression:

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import signal
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from relay.config import load_settings
 from relay.errors import SettingsError
 from relay.gateway.settings import GatewaySettings
+from relay.model.periods import format_period
+from relay.model.ranges import describe
 from relay.supervisor.folder.backup import Server, back_up
 from relay.supervisor.folder.data_folder import check_data_folder
 from relay.supervisor.folder.restore import restore_server
 from relay.tables.settings import TableSettings, folder_table_settings
 from spark_jobs.runtime.data_folder import resolve_data_option
 from spark_jobs.runtime.settings import JobSettings
+
+if TYPE_CHECKING:
+    from relay.tables.backup.rebuild import Repair
 
 __all__ = ["backup", "rebuild", "restore"]
 
@@ -89,6 +95,8 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
     for repair in repairs:
         state = "outdated" if repair.was else "missing"
         click.echo(f"{repair.table}: {state}; {'would use' if dry_run else 'now at'} version {repair.version.number}")
+        if repair.given_up:
+            _warn_of_lost_commits(repair, dry_run=dry_run)
         if repair.competing_version is not None:
             click.echo(
                 f"warning: {repair.competing_version.location} has the same number and was written later. "
@@ -97,6 +105,18 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
             )
     if not repairs:
         click.echo("the catalog is current")
+
+
+def _warn_of_lost_commits(repair: Repair, *, dry_run: bool) -> None:
+    click.echo(
+        f"warning: {repair.table} {'would lose' if dry_run else 'has lost'} its commits after that version, because "
+        f"{repair.given_up} or one of its files is damaged or gone. Repeat the imports and deletions of that time. "
+        "If a backup has them, fill from it with `relay import --fill` before you back up into its folder again",
+        err=True,
+    )
+    for (ticker, period), ranges in sorted(repair.withdrawn.items()):
+        series = f"{ticker} {format_period(period)}" if period else ticker
+        click.echo(f"  {series}: no longer known to be complete in {describe(ranges)}", err=True)
 
 
 def _data_folder(data: Path | None) -> Path:

@@ -6,7 +6,6 @@ twice, and damage to the original cannot reach it. A new data file is checked be
 
 from __future__ import annotations
 
-import json
 import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +24,7 @@ from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
 from relay.tables.iceberg.avro_files import is_readable_avro
 from relay.tables.iceberg.checked_reads import check_file, unchecked
 from relay.tables.iceberg.files import SyncedFileIO, file_system, is_local, list_folder, plain_path, sync_path
+from relay.tables.iceberg.metadata_files import decode_metadata, encode_metadata
 from relay.tables.iceberg.recovery import catalog_rows, set_tables, snapshot_files_with_sizes
 from relay.tables.read.damage import quarantine_folder
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
@@ -132,7 +132,7 @@ class TableCopy:
         if is_local(self._source.warehouse):
             location = str(_path_in_warehouse(Path(plain_path(self._source.warehouse)), location))
         with self._io.new_input(location).open() as file:
-            return _TableHead(row, location, metadata_without_history(file.read()))
+            return _TableHead(row, location, metadata_without_history(file.read(), location))
 
     def _copy_current_versions(self) -> set[Path]:
         heads = self._read_table_heads()
@@ -152,7 +152,7 @@ class TableCopy:
         path = _path_in_warehouse(self._target / "warehouse", head.location)
         folder = path.parents[1]
         self._originals[folder] = head.folder
-        text = json.dumps(head.metadata).encode()
+        text = encode_metadata(head.metadata)
         write = partial(Path.write_bytes, data=text)
         named.add(self._write_if_missing(path, len(text), write, is_intact=lambda copy: copy.read_bytes() == text))
         data_files = []
@@ -170,16 +170,25 @@ class TableCopy:
         if is_local(location):
             # A local size check needs no request, so do it even if the target already has the file.
             _check_size(location, size, Path(location).stat().st_size)
-        is_intact = _is_intact_data_file if location.endswith(".parquet") else partial(self._is_equal, location)
-        return self._write_if_missing(path, size, partial(self._write_copy, location, size), is_intact=is_intact)
+        write = partial(self._write_copy, location, size)
+        if location.endswith(".parquet"):
+            return self._write_if_missing(path, size, write, is_intact=_is_intact_data_file)
+        is_equal = path.exists() and self._is_equal(location, path)
+        return self._write_if_missing(path, size, write, is_intact=lambda _: is_equal)
 
-    def _is_equal(self, location: str, copy: Path) -> bool:
-        """Compare a manifest with its original. It has no checksum that would tell which of the two has changed."""
+    def _is_equal(self, location: str, path: Path) -> bool:
+        """Compare a manifest with its copy, and raise if it is the original that has changed."""
         with unchecked(self._io.new_input(location)).open(seekable=False) as source:
             original = source.read()
-        if copy.read_bytes() != original and not is_readable_avro(original):
+        copy = path.read_bytes()
+        if copy == original:
+            return True
+        # A manifest without a checksum can be cut between two blocks, and is then still readable.
+        if copy.startswith(original) and is_readable_avro(copy):
+            raise ValueError(f"{location} is shorter than its copy in the backup")
+        if not is_readable_avro(original):
             raise ValueError(f"{location} cannot be read, and differs from its copy in the backup")
-        return bool(copy.read_bytes() == original)
+        return False
 
     def _write_copy(self, location: str, size: int, path: Path) -> None:
         if is_local(location):
@@ -262,9 +271,9 @@ def current_metadata_files(lake: Path) -> list[Path]:
     return [_path_in_warehouse(lake / "warehouse", str(row.metadata_location)) for row in rows]
 
 
-def metadata_without_history(text: bytes) -> dict[str, Any]:
+def metadata_without_history(text: bytes, location: str) -> dict[str, Any]:
     """Return a table's metadata without its earlier snapshots and versions."""
-    metadata: dict[str, Any] = json.loads(text)
+    metadata = decode_metadata(text, location)
     current = metadata.get("current-snapshot-id")
     return metadata | {
         "snapshots": [one for one in metadata.get("snapshots", ()) if one["snapshot-id"] == current],

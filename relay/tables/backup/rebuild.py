@@ -3,27 +3,43 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NamespaceAlreadyExistsError
 from pyiceberg.io import FileIO, load_file_io
-from pyiceberg.serializers import FromInputFile
-from pyiceberg.table.snapshots import Snapshot
+from pyiceberg.table.metadata import TableMetadata
 
 from relay.errors import SettingsError, StorageError
+from relay.model.ranges import union
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
 from relay.tables.errors import DamagedTableError
 from relay.tables.iceberg.checked_scans import checked_entries, checked_manifests
+from relay.tables.iceberg.claims import (
+    EVIDENCE_TABLES,
+    ROW_TABLES,
+    Claims,
+    changes_rows_outside_log,
+    tables_with_removals,
+)
 from relay.tables.iceberg.files import is_local, plain_path
+from relay.tables.iceberg.metadata_files import read_metadata
 from relay.tables.iceberg.recovery import DAMAGE, add_table, catalog_rows, point_to, snapshot_files_with_sizes
-from relay.tables.iceberg.versions import Version, stored_files, stored_tables, stored_versions, table_location
+from relay.tables.iceberg.versions import (
+    Version,
+    stored_files,
+    stored_tables,
+    stored_versions,
+    table_location,
+    version_number,
+)
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings, catalog_timeout_s
+from relay.tables.upkeep.lost_commits import LostCommits
 
 __all__ = ["Repair", "rebuild_catalog"]
 
@@ -41,12 +57,18 @@ class Repair:
 
     Only the lost catalog recorded which of the two commits had won.
     """
+    given_up: str | None = None
+    """The name of a later metadata file whose commits nothing will repeat. They are lost with this repair."""
+    withdrawn: Claims = field(default_factory=dict)
+    """The time that no longer counts as complete because of that."""
 
 
 def rebuild_catalog(
     settings: TableSettings, *, dry_run: bool = False, wait: Callable[[float], None] = time.sleep
 ) -> list[Repair]:
     """Point the catalog at the newest whole version of each table. Writers may be running.
+
+    If a table goes back to an earlier version, the time of the rows that it loses no longer counts as complete.
 
     Raises:
         SettingsError: the catalog is no SQL catalog, or the warehouse holds no table.
@@ -68,7 +90,33 @@ def rebuild_catalog(
             wait(catalog_timeout_s(settings.properties))
         with suppress(NamespaceAlreadyExistsError):
             catalog.create_namespace(NAMESPACE)
-        return [repair for repair in repairs if _apply_repair(catalog, repair, rows.get(repair.table))]
+        done = [one for one in repairs if not one.given_up and _apply_repair(catalog, one, rows.get(one.table))]
+        return done + _go_back(settings, catalog, [one for one in repairs if one.given_up])
+
+
+def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]) -> list[Repair]:
+    """Take tables back to earlier versions, and withdraw the evidence that then has no rows."""
+    if not repairs:
+        return []
+    # A table that the catalog has lost first gets its damaged version, so that reads fail until its evidence is right.
+    for repair in repairs:
+        if repair.was is None:
+            add_table(catalog, NAMESPACE, repair.table, _recorded_location(catalog, repair, str(repair.given_up)))
+    rows = {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
+    done = []
+    with closing(LostCommits(settings)) as lost:
+        # The evidence goes back first, because a withdrawal reads it.
+        for repair in sorted(repairs, key=lambda one: one.table not in EVIDENCE_TABLES):
+            back_ms = _read_version(catalog, repair).last_updated_ms
+            withdrawn = lost.withdraw(repair.table, back_ms) if repair.table in ROW_TABLES else {}
+            if not _apply_repair(catalog, repair, rows[repair.table]):
+                continue
+            if repair.table in EVIDENCE_TABLES:
+                for name in tables_with_removals(catalog, repair.table, back_ms):
+                    for key, ranges in lost.withdraw(name, 0).items():
+                        withdrawn[key] = union([*withdrawn.get(key, ()), *ranges])
+            done.append(replace(repair, withdrawn=withdrawn))
+    return done
 
 
 def _plan_repair(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:
@@ -79,22 +127,40 @@ def _plan_repair(settings: TableSettings, name: str, row: CatalogRow | None) -> 
         return None
     # Among versions with the same number, prefer the one in the catalog, whose commit won.
     versions.sort(key=lambda one: (-one.number, not _is_same_file(one.location, named)))
-    if _is_same_file(versions[0].location, named):
-        return None
     io = load_file_io(dict(settings.properties), location)
+    # A lost data file is no reason to leave the catalog's version, because it can be set aside.
+    if _is_same_file(versions[0].location, named) and _has_all_files(io, versions[0], None):
+        return None
     sizes = stored_files(location, settings.properties)
     for index, version in enumerate(versions):
-        if _is_same_file(version.location, named):
+        if _is_same_file(version.location, named) and _has_all_files(io, version, None):
             return None
         if _has_all_files(io, version, sizes):
             same_number = [one for one in versions[index + 1 :] if one.number == version.number]
-            return Repair(
-                name, named, version, next((one for one in same_number if _has_all_files(io, one, sizes)), None)
-            )
+            competing = next((one for one in same_number if _has_all_files(io, one, sizes)), None)
+            return Repair(name, named, version, competing, _given_up_file(io, name, named, versions[: index + 1]))
     raise StorageError(
         f"expected a version of table {name} with all its files in {location}, but each of the {len(versions)} there "
         "lacks some; if the platform is running, try again, and otherwise restore a backup"
     )
+
+
+def _given_up_file(io: FileIO, name: str, named: str | None, versions: list[Version]) -> str | None:
+    """Return the name of a version whose commits are lost for good if the last of ``versions`` becomes current."""
+    if name not in (*ROW_TABLES, *EVIDENCE_TABLES):
+        return None
+    *skipped, chosen = versions
+    is_named_skipped = any(_is_same_file(one.location, named) for one in skipped)
+    if named is not None and not is_named_skipped and version_number(named) >= chosen.number:
+        # The table's folder is older than the catalog, as after it alone was copied from a backup.
+        return _file_name(named)
+    for version in skipped:
+        with suppress(*DAMAGE):
+            snapshot = read_metadata(io.new_input(version.location)).current_snapshot()
+            if name in ROW_TABLES and not changes_rows_outside_log(snapshot):
+                continue
+        return _file_name(version.location)
+    return None
 
 
 def _is_same_file(location: str, named: str | None) -> bool:
@@ -106,36 +172,41 @@ def _file_name(location: str) -> str:
     return location.rpartition("/")[2]
 
 
-def _has_all_files(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
+def _has_all_files(io: FileIO, version: Version, sizes: dict[str, int] | None) -> bool:
+    """Return whether a version's metadata are whole, and, unless ``sizes`` is None, its data files have their sizes."""
     try:
-        metadata = FromInputFile.table_metadata(io.new_input(version.location))
-        if is_local(version.location):
-            folder = Path(plain_path(version.location)).parents[1]
-            files = snapshot_files_with_sizes(metadata, newest_only=False, folder=folder)
-            return all(size in (None, sizes.get(str(file))) for file, size in files)
-        return _has_snapshot_files(io, metadata.current_snapshot(), sizes)
+        metadata = read_metadata(io.new_input(version.location))
+        return all(sizes is None or sizes.get(path) == size for path, size in _data_files(io, version, metadata))
     except (*DAMAGE, DamagedTableError):
         return False
 
 
-def _has_snapshot_files(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int]) -> bool:
-    if snapshot is None:
-        return True
-    for manifest in checked_manifests(snapshot, io):
-        if sizes.get(plain_path(manifest.manifest_path)) != manifest.manifest_length:
-            return False
-        files = [entry.data_file for entry in checked_entries(manifest, io)]
-        if any(sizes.get(plain_path(file.file_path)) != file.file_size_in_bytes for file in files):
-            return False
-    return True
+def _data_files(io: FileIO, version: Version, metadata: TableMetadata) -> Iterator[tuple[str, int]]:
+    """Yield the plain path and the size of each data file, and raise at a damaged manifest."""
+    snapshot = metadata.current_snapshot()
+    if is_local(version.location):
+        folder = Path(plain_path(version.location)).parents[1]
+        files = snapshot_files_with_sizes(metadata, newest_only=False, folder=folder)
+        yield from ((str(file), size) for file, size in files if size is not None)
+    elif snapshot is not None:
+        for manifest in checked_manifests(snapshot, io):
+            for entry in checked_entries(manifest, io):
+                yield plain_path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
 
 
 def _apply_repair(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
     """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
-    found = repair.version.location
-    metadata = FromInputFile.table_metadata(load_file_io(catalog.properties, found).new_input(found))
-    # Use the location recorded in the metadata. If the folder was moved, `relay up` notices that and relocates it.
-    location = f"{metadata.location}/metadata/{_file_name(found)}"
+    location = _recorded_location(catalog, repair, _file_name(repair.version.location))
     if row is not None:
         return point_to(catalog, row, location)
     return add_table(catalog, NAMESPACE, repair.table, location)
+
+
+def _recorded_location(catalog: SqlCatalog, repair: Repair, file_name: str) -> str:
+    """Return where a metadata file lies by the table's own record. If the folder was moved, `relay up` relocates it."""
+    return f"{_read_version(catalog, repair).location}/metadata/{file_name}"
+
+
+def _read_version(catalog: SqlCatalog, repair: Repair) -> TableMetadata:
+    location = repair.version.location
+    return read_metadata(load_file_io(catalog.properties, location).new_input(location))

@@ -6,7 +6,6 @@ so an interrupted run can be repeated. The old location is neither read nor writ
 
 from __future__ import annotations
 
-import json
 import uuid
 from collections.abc import Callable
 from pathlib import Path
@@ -22,6 +21,7 @@ from relay.errors import StorageError
 from relay.tables.catalog import open_catalog, storage_errors
 from relay.tables.iceberg.avro_files import rewritten_avro
 from relay.tables.iceberg.files import SyncedFileIO, plain_path
+from relay.tables.iceberg.metadata_files import decode_metadata, encode_metadata
 from relay.tables.iceberg.recovery import DAMAGE, catalog_rows, check_avro, is_intact, local_tables, point_to
 from relay.tables.iceberg.versions import version_number
 from relay.tables.schema import NAMESPACE
@@ -54,7 +54,8 @@ def relocate_tables(settings: TableSettings) -> None:
 
 def _relocate_metadata(row: CatalogRow, head: Path) -> str:
     try:
-        rewriter = MetadataRewriter(head, json.loads(head.read_bytes()), f"file://{head.parents[1]}", SyncedFileIO())
+        metadata = decode_metadata(head.read_bytes(), str(head))
+        rewriter = MetadataRewriter(head, metadata, f"file://{head.parents[1]}", SyncedFileIO())
         rewriter.write_manifests()
         location = rewriter.write_metadata()
         if not is_intact(Path(plain_path(location))):
@@ -102,7 +103,7 @@ class MetadataRewriter:
         number = max(version_number(self._head.name), above) + 1
         target = f"{self._location}/metadata/{number:05}-{uuid.uuid4()}.metadata.json"
         with self._io.new_output(target).create(overwrite=True) as output:
-            output.write(json.dumps(metadata).encode())
+            output.write(encode_metadata(metadata))
         return target
 
     def _relative_path(self, location: str) -> Path:

@@ -51,7 +51,9 @@ def upload_tables(lake: Path, target: TableSettings, *, replace: bool) -> int:
         for name, head in heads.items():
             location = table_location(target.warehouse, name)
             copied += _upload(io, head.parents[1], files[name], location, stored_files(location, target.properties))
-            rewriters[name] = MetadataRewriter(head, metadata_without_history(head.read_bytes()), location, io)
+            rewriters[name] = MetadataRewriter(
+                head, metadata_without_history(head.read_bytes(), str(head)), location, io
+            )
             rewriters[name].write_manifests()
         # Number the restored versions above those that they replace, so that a rebuilt catalog chooses them too.
         named = {

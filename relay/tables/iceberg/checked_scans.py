@@ -10,7 +10,7 @@ from pyiceberg.manifest import ManifestContent, ManifestEntry, ManifestFile
 from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
 from pyiceberg.table.snapshots import Snapshot
 
-from relay.tables.errors import DamagedTableError
+from relay.tables.errors import RESTORE_ADVICE, DamagedTableError
 from relay.tables.iceberg.avro_files import fails_avro_checksum, is_whole_avro
 from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list, manifest_field_values
 
@@ -97,11 +97,10 @@ def read_complete_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
         raise _truncated_file_error(path)
     if fails_avro_checksum(data):
         raise DamagedTableError(
-            f"a table is damaged: {path} is truncated or altered, since it differs from its checksum; "
-            "restore the table's folder from a backup"
+            f"a table is damaged: {path} is truncated or altered, since it differs from its checksum; {RESTORE_ADVICE}"
         )
     return data
 
 
 def _truncated_file_error(path: str) -> DamagedTableError:
-    return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")
+    return DamagedTableError(f"a table is damaged: {path} is truncated; {RESTORE_ADVICE}")

@@ -1,36 +1,41 @@
 """Rolls a local table back when its newest commit did not reach the disk.
 
-A job's commit holds its log offsets, so the job reads the missing records again. The commit of an import or a fetch is
-rolled back only if its metadata are damaged, because nothing would restore its rows, while their evidence would stay.
+A job's commit holds its log offsets, so the job reads the missing records again. Nothing would restore the commit of an
+import, a fetch or a deletion, so that table fails its reads until it is restored or the catalog is rebuilt.
 """
 
 from __future__ import annotations
 
 import logging
 import re
-import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
-from pyiceberg.exceptions import NamespaceAlreadyExistsError, ValidationError
+from pyiceberg.exceptions import NamespaceAlreadyExistsError
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
-from pyiceberg.table.snapshots import Operation
 from sqlalchemy import delete, insert, select, update
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
-from relay.tables.iceberg.avro_files import is_whole_avro
+from relay.tables.errors import DamagedTableError
+from relay.tables.iceberg.avro_files import fails_avro_checksum, is_whole_avro
 from relay.tables.iceberg.checked_scans import summary_file_count
+from relay.tables.iceberg.claims import (
+    EVIDENCE_TABLES,
+    ROW_TABLES,
+    changes_rows_outside_log,
+    claims_after,
+    tables_with_removals,
+)
 from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
 from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list
-from relay.tables.iceberg.metadata_files import read_metadata
+from relay.tables.iceberg.metadata_files import DAMAGE, read_metadata
 from relay.tables.iceberg.versions import version_number
-from relay.tables.offsets import has_offsets
-from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SERIES_TABLES
+from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
 
 __all__ = [
     "DAMAGE",
@@ -47,8 +52,6 @@ __all__ = [
     "sync_newest_commit",
 ]
 
-DAMAGE = (FileNotFoundError, ValidationError, ValueError, EOFError, zlib.error)
-"""What reading a missing, empty or truncated metadata file raises."""
 _LOG = logging.getLogger(__name__)
 _ABSOLUTE = re.compile(r"(file:(//)?)?/[^/]")
 """PyIceberg writes ``file:///path``, Spark ``file:/path``."""
@@ -90,30 +93,32 @@ def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]
 def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
     """If a table's newest commit is damaged, make its newest intact version current."""
     head = Path(plain_path(str(row.metadata_location)))
-    if is_intact(head, newest_only=True) or _has_rows_not_in_log(row.table_name, head):
+    if is_intact(head, newest_only=True):
         return
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
-    if intact is None or (
-        row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, _read_local_metadata(intact).last_updated_ms)
-    ):
+    if intact is None:
+        return
+    intact_ms = _read_local_metadata(intact).last_updated_ms
+    if not _is_safe_to_roll_back(catalog, row.table_name, head, intact_ms):
+        return
+    if row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, intact_ms):
         return
     if point_to(catalog, row, f"file://{intact}"):
         _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
 
 
-def _has_rows_not_in_log(name: str, head: Path) -> bool:
-    """Return whether a version's metadata are whole, and its newest commit has rows that the log does not have."""
-    if name != OHLC_TABLE and name not in SERIES_TABLES:
-        return False
-    try:
-        metadata = _read_local_metadata(head)
-        list(snapshot_files_with_sizes(metadata, newest_only=True))
-    except DAMAGE:
-        return False
-    snapshot = metadata.current_snapshot()
-    if snapshot is None or snapshot.summary is None:
-        return False
-    return snapshot.summary.operation != Operation.REPLACE and not has_offsets(snapshot)
+def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact_ms: int) -> bool:
+    """Return whether a rollback loses no rows for good, and leaves no evidence for rows that are gone."""
+    with suppress(*DAMAGE, DamagedTableError):
+        if name in EVIDENCE_TABLES:
+            return not tables_with_removals(catalog, name, intact_ms)
+        if name not in ROW_TABLES:
+            return True
+        with suppress(*DAMAGE):
+            return not changes_rows_outside_log(_read_local_metadata(head).current_snapshot())
+        # The commit's own record is lost. An import or a fetch would have added evidence, which for bars goes back too.
+        return name == OHLC_TABLE or not claims_after(catalog, name, intact_ms)
+    return False
 
 
 def _roll_back_coverage(catalog: SqlCatalog, after_ms: int) -> bool:
@@ -166,10 +171,12 @@ def is_intact(path: Path, *, newest_only: bool = False) -> bool:
 
 
 def check_avro(path: Path, size_min: int = 0) -> bytes:
-    """Return an Avro file's content, or raise ValueError if it is truncated: the decoder would read past its end."""
+    """Return an Avro file's content, or raise ValueError if it is damaged: the decoder could read past its end."""
     data = path.read_bytes()
     if len(data) < size_min or not is_whole_avro(data):
         raise ValueError(f"{path} is truncated")
+    if fails_avro_checksum(data):
+        raise ValueError(f"{path} differs from its checksum")
     return data
 
 

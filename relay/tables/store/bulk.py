@@ -53,13 +53,14 @@ class SeriesView(TableVersion):
 
     ticker: str
     period_seconds: int
+    kind_of_spans: str = "tick"
 
     def matching(self, spans: Sequence[Range]) -> BooleanExpression:
         """Return the filter of the series' rows in some ranges."""
         if self.name in SERIES_TABLES:
             return union(ticks_filter([self.ticker], span) for span in spans)
         if self.name == SPANS_TABLE:
-            return union(stated_spans_filter(self.ticker, span) for span in spans)
+            return union(stated_spans_filter(self.ticker, self.kind_of_spans, span) for span in spans)
         return union(bars_filter(self.ticker, self.period_seconds, span) for span in spans)
 
     def read(self, span: Range, *, or_numbers: tuple[int, int] | None = None) -> pa.Table:

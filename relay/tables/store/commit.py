@@ -11,20 +11,21 @@ import threading
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from typing import Any
 
 import pyarrow as pa
 
-from relay.model.evidence import Span, SpanSource
-from relay.model.kinds.registry import TICK
-from relay.model.ranges import Range, subtract, subtract_all, union
+from relay.model.evidence import SpanSource
+from relay.model.kinds.registry import KINDS
+from relay.model.ranges import Range, subtract_all, union
 from relay.tables.port import TableReader
 from relay.tables.rows.deleted import KIND_OF_TABLE
+from relay.tables.rows.evidence_cuts import cut_spans
 from relay.tables.rows.spans import spans_table
-from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE, TICKS_TABLE
+from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter, SeriesView
 from relay.tables.store.pending import REPLACED, PendingWrite
-from relay.tables.store.spans import imported_span
 from relay.tables.verify.stored import VerdictWriter
 
 __all__ = ["COMMIT_TRIES", "commit_bulk", "commit_spans_around"]
@@ -84,8 +85,8 @@ def commit_bulk(
     try:
         with _ignore_stop_signals(), commit_spans_around(spans_table(pending.spans), commit_spans):
             if pending.files:
-                if pending.replaced and series.name == TICKS_TABLE:
-                    _withdraw_spans(writer, series.ticker, union(file_ranges))
+                if pending.replaced:
+                    _withdraw_spans(writer, series, union(file_ranges))
                 _commit_rows(writer, series, pending, read, file_names)
             if series.period_seconds and pending.covered:
                 _commit_coverage(writer, reader, series, pending.covered, now_ns)
@@ -122,17 +123,18 @@ def _withdraw_verdicts(writer: BulkWriter, series: SeriesView, replaced: list[Ra
             verdicts.withdraw(series.ticker, KIND_OF_TABLE[series.name], replaced)
 
 
-def _withdraw_spans(writer: BulkWriter, ticker: str, ranges: Sequence[Range]) -> None:
-    """Remove ascending ranges from the spans of earlier imports, before the trades in them are replaced."""
-    view = writer.view(SPANS_TABLE, ticker)
+def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Range]) -> None:
+    """Remove ascending ranges from the spans of earlier imports, fills and fetches, before their rows are replaced.
+
+    Bars and kinds without a feed keep theirs, because a replacement does not remove the rows that its file lacks.
+    """
+    kind = KIND_OF_TABLE[series.name]
+    if series.period_seconds or KINDS[kind].no_feed or not ranges:
+        return
+    view = replace(writer.view(SPANS_TABLE, series.ticker), kind_of_spans=kind)
     hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
-    if stated := view.read(hull).to_pylist():
-        rows = [
-            imported_span(ticker, TICK.name, Span(part.start_ns, part.end_ns), row["origin"])
-            for row in stated
-            for part in subtract(Range(row["start_ns"], row["end_ns"]), ranges)
-        ]
-        writer.commit(view, view.write(spans_table(rows)), replaced=[hull])
+    if len(stated := view.read(hull)):
+        writer.commit(view, view.write(cut_spans(lambda _: ranges, stated)), replaced=[hull])
 
 
 def _commit_coverage(

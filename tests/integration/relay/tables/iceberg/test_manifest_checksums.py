@@ -35,7 +35,7 @@ def test_every_changed_bit_is_noticed(table, which):
         damaged = bytearray(sound)
         damaged[place] ^= 1 << chance.randrange(8)
         path.write_bytes(damaged)
-        with pytest.raises(DamagedTableError, match="restore the table's folder"):
+        with pytest.raises(DamagedTableError, match="copy that file back from a backup"):
             read_complete_avro(table.io, str(path))
         assert not is_readable_avro(bytes(damaged))
 

@@ -1,0 +1,185 @@
+"""Time whose imported rows are gone, by damage or by a replacement, never counts as complete."""
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from relay.errors import StorageError
+from relay.model.ranges import Range, subtract_all
+from relay.supervisor.folder.backup import back_up
+from relay.tables.backup import rebuild as rebuilding
+from relay.tables.catalog import existing_table, open_catalog
+from relay.tables.errors import DamagedTableError
+from relay.tables.iceberg.files import plain_path
+from relay.tables.port import FeedRange
+from relay.tables.reader import open_tables
+from relay.tables.writer import open_writable_tables
+from spark_jobs.imports.cli import command
+from spark_jobs.upkeep.storage_commands import rebuild
+from tests.integration.spark_jobs.imports.test_fill import Installation
+from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, T0, bar_file, span, without_ids
+
+SECOND_NS = 10**9
+FIRST = range(60)
+SECOND = range(600, 660)
+
+
+@pytest.fixture
+def ours(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(rebuilding, "catalog_timeout_s", lambda _: 0)
+    return Installation(tmp_path / "ours")
+
+
+def seconds(start, end):
+    return Range((T0 + start) * SECOND_NS, (T0 + end) * SECOND_NS)
+
+
+def is_complete(ours, within, kind="tick"):
+    [proved] = open_tables(ours.settings).proved_of([FeedRange(BTC, kind, within)])
+    return not subtract_all([within], proved)
+
+
+def trade_count(ours):
+    return len(open_tables(ours.settings).read_ticks(BTC, within=EVERYTHING))
+
+
+def head_file(ours, name, which):
+    table = existing_table(open_catalog(ours.settings), name)
+    return Path(plain_path(table.metadata_location if which == "metadata" else table.current_snapshot().manifest_list))
+
+
+def truncate(path):
+    os.truncate(path, path.stat().st_size - 40)
+
+
+def rebuilt(ours):
+    return CliRunner().invoke(rebuild, ["--data", str(ours.data)], catch_exceptions=False).output
+
+
+def load_trades(ours, name, times):
+    path = ours.data / name
+    path.write_text(without_ids(times))
+    ours.run(command, path, "--ticker", BTC, "--complete")
+
+
+def data_files(folder):
+    return {path.name for path in folder.rglob("ticks/data/**/*.parquet")}
+
+
+@pytest.mark.parametrize("is_catalog_lost", [False, True])
+@pytest.mark.parametrize("which", ["metadata", "list"])
+def test_a_damaged_import_fails_until_it_is_given_up_and_then_its_time_is_missing(
+    ours, tmp_path, which, is_catalog_lost
+):
+    load_trades(ours, "first.csv", FIRST)
+    load_trades(ours, "second.csv", SECOND)
+    back_up(ours.data, tmp_path / "backup")
+    truncate(head_file(ours, "ticks", which))
+
+    open_writable_tables(ours.settings)
+    with pytest.raises(DamagedTableError, match="copy that file back from a backup"):
+        existing_table(open_catalog(ours.settings), "ticks").scan().to_arrow()
+    with pytest.raises(StorageError):
+        back_up(ours.data, tmp_path / "backup")
+    assert len(data_files(tmp_path / "backup")) == 2
+
+    if is_catalog_lost:
+        for path in ours.folder.glob("catalog.db*"):
+            path.unlink()
+    assert f"{BTC}: no longer known to be complete" in rebuilt(ours)
+    assert trade_count(ours) == len(FIRST)
+    assert not is_complete(ours, seconds(620, 621))
+    assert rebuilt(ours) == "the catalog is current\n"
+
+    ours.fill(tmp_path / "backup")
+    assert trade_count(ours) == len(FIRST) + len(SECOND)
+    assert is_complete(ours, seconds(1, 59))
+    assert is_complete(ours, seconds(601, 659))
+
+
+@pytest.mark.parametrize("name", ["ticks", "ohlc"])
+def test_a_table_that_alone_is_restored_loses_the_evidence_of_later_imports(ours, tmp_path, name):
+    load_trades(ours, "first.csv", FIRST)
+    ours.load(bar_file([0, 1], price=1))
+    back_up(ours.data, tmp_path / "backup")
+    load_trades(ours, "second.csv", SECOND)
+    ours.load(bar_file([5, 6], price=1))
+    place = Path("lake", "warehouse", "market", name)
+    shutil.rmtree(ours.data / place)
+    shutil.copytree(tmp_path / "backup" / place, ours.data / place)
+
+    assert f"warning: {name} has lost its commits" in rebuilt(ours)
+    covered = open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
+    assert (span(5, 7) in covered) == (name != "ohlc")
+    assert is_complete(ours, seconds(620, 621)) == (name != "ticks")
+
+    load_trades(ours, "second.csv", SECOND)
+    assert trade_count(ours) == len(FIRST) + len(SECOND)
+    assert is_complete(ours, seconds(601, 659))
+
+
+def test_damaged_spans_do_not_go_back_to_claim_the_rows_of_an_import_that_was_undone(ours):
+    load_trades(ours, "first.csv", FIRST)
+    load_trades(ours, "second.csv", SECOND)
+    ours.run(command, "--undo", "second.csv", "--yes")
+    damaged = head_file(ours, "spans", "list")
+    truncate(damaged)
+
+    open_writable_tables(ours.settings)
+    assert head_file(ours, "spans", "list") == damaged
+    assert "warning: spans has lost its commits" in rebuilt(ours)
+    assert trade_count(ours) == len(FIRST)
+    assert not is_complete(ours, seconds(620, 621))
+
+
+@pytest.mark.parametrize("pattern", [rb'"current-snapshot-id":\d{6}', rb'"name":"amount', rb'"snapshots'])
+def test_a_changed_bit_in_a_metadata_file_fails_reads_and_leaves_the_backup(ours, tmp_path, pattern):
+    load_trades(ours, "first.csv", FIRST)
+    back_up(ours.data, tmp_path / "backup")
+    kept = data_files(tmp_path / "backup")
+    path = head_file(ours, "ticks", "metadata")
+    content = bytearray(path.read_bytes())
+    content[re.search(pattern, content).end() - 1] ^= 1
+    path.write_bytes(content)
+
+    with pytest.raises(DamagedTableError, match="differs from its checksum"):
+        trade_count(ours)
+    with pytest.raises(StorageError, match="differs from its checksum"):
+        back_up(ours.data, tmp_path / "backup")
+    assert data_files(tmp_path / "backup") == kept
+
+    shutil.copy(next((tmp_path / "backup").rglob(path.name)), path)
+    assert trade_count(ours) == len(FIRST)
+
+
+def test_a_metadata_file_of_another_writer_without_its_current_snapshot_is_no_empty_table(ours):
+    load_trades(ours, "first.csv", FIRST)
+    path = head_file(ours, "ticks", "metadata")
+    theirs = re.sub(rb',"market-relay-crc32":"\w+"', b"", path.read_bytes())
+    path.write_bytes(theirs)
+    assert trade_count(ours) == len(FIRST)
+    path.write_bytes(theirs.replace(b'"snapshots"', b'"snapshotr"'))
+    with pytest.raises(DamagedTableError, match="lacks its current snapshot"):
+        trade_count(ours)
+
+
+@pytest.mark.parametrize("first_options", [[], ["--fill"]])
+def test_a_gap_in_a_file_that_replaces_quotes_is_missing(ours, first_options):
+    def load(name, times, *options):
+        header = "exchange,symbol,timestamp,local_timestamp,ask_amount,ask_price,bid_price,bid_amount\n"
+        micros = [(T0 + second) * 10**6 + 1_000 for second in times]
+        rows = (f"binance,BTCUSDT,{one},{one + 900},1,101,100,{one // 10**6 % 997 + 1}\n" for one in micros)
+        (ours.data / name).write_text(header + "".join(rows))
+        ours.run(command, ours.data / name, "--ticker", BTC, *options)
+
+    load("whole.csv", range(180), *first_options)
+    assert is_complete(ours, seconds(1, 179), "quote")
+    load("holed.csv", [*range(60), *range(120, 180)], "--replace")
+    assert is_complete(ours, seconds(1, 59), "quote")
+    assert not is_complete(ours, seconds(90, 91), "quote")
+    assert is_complete(ours, seconds(121, 179), "quote")
