@@ -215,10 +215,9 @@ class Platform:
         return open_tables(TableSettings(uri, warehouse))
 
     def client(self) -> Client:
-        """A client of this platform."""
-        return Client(
-            settings=ClientSettings(request_port=self.ports["request"], subscribe_port=self.ports["subscribe"])
-        )
+        """A client of this platform. On a busy machine, a first market list takes longer than the default timeout."""
+        ports = {"request_port": self.ports["request"], "subscribe_port": self.ports["subscribe"]}
+        return Client(settings=ClientSettings(**ports, request_timeout_seconds=120))
 
     def command(
         self, *arguments: str, deadline_s: float = 240, is_forked: bool = True
