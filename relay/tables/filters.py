@@ -29,7 +29,9 @@ __all__ = [
     "bars_coverage_filter",
     "bars_filter",
     "before_filter",
+    "claimed_spans_filter",
     "coverage_filter",
+    "coverage_kind_filter",
     "equal_filter",
     "exchanges_filter",
     "jobs_filter",
@@ -187,6 +189,17 @@ def multi_ticker_spans_filter(tickers: Iterable[str], kind: str, within: Range) 
 def stated_spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:
     """Match the spans that touch a range and name no row, as a fill and ``relay import --complete`` store them."""
     return And(spans_filter(ticker, kind, within), And(IsNull("first_number"), IsNull("last_number")))
+
+
+def claimed_spans_filter(kind: str, sources: Iterable[str]) -> BooleanExpression:
+    """Match a kind's spans that are from one of the sources, or that name no row."""
+    names_no_row = And(IsNull("first_number"), IsNull("last_number"))
+    return And(EqualTo("kind", kind), Or(In("source", list(map(str, sources))), names_no_row))
+
+
+def coverage_kind_filter(*, of_bars: bool) -> BooleanExpression:
+    """Match the coverage of bars, or else that of trades, which has the period 0."""
+    return GreaterThan("period_seconds", 0) if of_bars else EqualTo("period_seconds", 0)
 
 
 def spans_of_days_filter(source: str, kinds: Iterable[str], days: Iterable[int]) -> BooleanExpression:

@@ -9,12 +9,13 @@ from typing import Any
 
 from pyiceberg.catalog import Catalog
 from pyiceberg.exceptions import NoSuchTableError
-from pyiceberg.expressions import And, BooleanExpression, EqualTo, GreaterThan, In, IsNull, Or
+from pyiceberg.expressions import BooleanExpression
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Operation, Snapshot
 
 from relay.model.evidence import SpanSource
 from relay.model.ranges import Range, subtract_all, union
+from relay.tables.filters import claimed_spans_filter, coverage_kind_filter
 from relay.tables.iceberg.checked_scans import CheckedScan
 from relay.tables.iceberg.metadata_files import DAMAGE
 from relay.tables.offsets import has_offsets
@@ -87,14 +88,10 @@ def _has_removed_rows(snapshot: Snapshot) -> bool:
 
 def _filters(name: str) -> dict[str, BooleanExpression]:
     if name == OHLC_TABLE:
-        return {COVERAGE_TABLE: GreaterThan("period_seconds", 0)}
-    is_stated = In("source", [str(SpanSource.IMPORT), str(SpanSource.FETCH)])
-    names_no_row = And(IsNull("first_number"), IsNull("last_number"))
-    filters: dict[str, BooleanExpression] = {
-        SPANS_TABLE: And(EqualTo("kind", KIND_OF_TABLE[name]), Or(is_stated, names_no_row))
-    }
+        return {COVERAGE_TABLE: coverage_kind_filter(of_bars=True)}
+    filters = {SPANS_TABLE: claimed_spans_filter(KIND_OF_TABLE[name], (SpanSource.IMPORT, SpanSource.FETCH))}
     if name == TICKS_TABLE:
-        filters[COVERAGE_TABLE] = EqualTo("period_seconds", 0)
+        filters[COVERAGE_TABLE] = coverage_kind_filter(of_bars=False)
     return filters
 
 
