@@ -60,9 +60,12 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
     daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _bytes_per_day(found, added)
     days_text = _format_days_until_full(disk.room_bytes - past_bytes, daily_bytes, is_whole)
     yield f"disk: room for {decimal(disk.room_bytes)}; {days_text}"
+    other_bytes = min(disk.other_bytes_per_day, max(disk.growth_bytes_per_day or 0, 0))
+    if other_bytes > daily_bytes / 10:
+        yield f"  that includes {decimal(other_bytes)} a day which other programs write to this disk"
     if disk.budget is not None and disk.budget.is_set:
         left_bytes = disk.budget.limit_bytes - disk.budget.tables_bytes - past_bytes
-        until_full = _format_days_until_full(left_bytes, daily_bytes, is_whole)
+        until_full = _format_days_until_full(left_bytes, daily_bytes - other_bytes, is_whole)
         yield f"budget: {decimal(disk.budget.limit_bytes)}; {until_full}"
 
 
@@ -149,7 +152,9 @@ def _format_days_until_full(room_bytes: int, daily_bytes: int, is_whole: bool) -
     days = max(room_bytes, 0) / daily_bytes
     if days > _DAYS_SHOWN_MAX:
         return "it lasts over ten years" if is_whole else "how long it will last is unknown"
-    return f"it lasts {'about' if is_whole else 'at most'} {days:,.0f} days, unless keep_days deletes rows"
+    length = "a day" if days < 1.5 else f"{days:,.0f} days"
+    bound = "about" if is_whole and days >= 0.5 else "at most"
+    return f"it lasts {bound} {length}, unless keep_days deletes rows"
 
 
 def _local_disk(client: Client, now_s: float) -> DiskState | None:

@@ -3,6 +3,7 @@
 import shutil
 import time
 from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -96,6 +97,16 @@ def test_bytes_a_day_come_from_the_proved_time_or_the_count_of_trades(relay):
         "  book of 1 market: 900.0 MB a day, measured on what is stored",
         "  tick of 1 market: 100.0 MB a day, from the exchange's count of trades in 24 hours",
         "disk: room for 100.0 GB; it lasts about 100 days, unless keep_days deletes rows",
+        "budget: 50.0 GB; it lasts about 40 days, unless keep_days deletes rows",
+    ]
+
+
+def test_other_programs_shorten_the_time_of_the_disk_but_not_that_of_the_budget(relay, monkeypatch):
+    disk = replace(record_estimate._local_disk(relay, NOW_S), growth_bytes_per_day=99 * GB, other_bytes_per_day=99 * GB)
+    monkeypatch.setattr(record_estimate, "_local_disk", lambda *_: disk)
+    assert _said(relay, _entry("book", "tick"))[3:] == [
+        "disk: room for 100.0 GB; it lasts about a day, unless keep_days deletes rows",
+        "  that includes 99.0 GB a day which other programs write to this disk",
         "budget: 50.0 GB; it lasts about 40 days, unless keep_days deletes rows",
     ]
 
