@@ -133,7 +133,8 @@ def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Ran
         return
     view = replace(writer.view(SPANS_TABLE, series.ticker), kind_of_spans=kind)
     hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
-    if len(stated := view.read(hull)):
+    stated = view.read(hull)
+    if len(stated):
         writer.commit(view, view.write(cut_spans(lambda _: ranges, stated)), replaced=[hull])
 
 

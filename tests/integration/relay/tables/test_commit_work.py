@@ -12,6 +12,7 @@ from relay.model.evidence import Span, SpanSource
 from relay.protocol.v1.market_pb2 import OHLC
 from relay.tables.catalog import TableSettings, existing_table, open_catalog
 from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.metadata_files import decode_metadata
 from relay.tables.offsets import SourceOffsets
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.writer import open_writable_tables
@@ -54,8 +55,8 @@ def test_writers_of_one_process_encode_each_snapshot_once_and_parse_none(setting
         writers[turn % 2].merge_spans(spans(turn + 2, "tick"))
     assert len(encoded) == 4
     table = existing_table(open_catalog(settings), "spans")
-    written = Path(plain_path(table.metadata_location)).read_text()
-    assert json.loads(written) == json.loads(table.metadata.model_dump_json())
+    written = Path(plain_path(table.metadata_location)).read_bytes()
+    assert decode_metadata(written, table.metadata_location) == json.loads(table.metadata.model_dump_json())
 
 
 def test_a_minute_of_many_tickers_is_merged_without_a_list_of_them_and_keeps_the_other_bars(settings, monkeypatch):
