@@ -36,6 +36,7 @@ from relay.tables.commits.manifests import file_name, summaries_in
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.checked_reads import unchecked
 from relay.tables.iceberg.checked_scans import checked_entries
+from relay.tables.iceberg.claims import EVIDENCE_TABLES
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.files import is_local, plain_path, sync_path
 from relay.tables.read.damage import FileVerdict, quarantine_folder, verdict_of, verify_data_files
@@ -53,7 +54,6 @@ __all__ = ["DamagedFile", "DamagedFiles", "LostRows"]
 _BLOCK_BYTES = 8 << 20
 _QUIET_ROWS_MAX = 100_000
 """An upper bound for the rows of a day in which a book has no updates."""
-_EVIDENCE = (COVERAGE_TABLE, SPANS_TABLE)
 
 
 class LostRows(NamedTuple):
@@ -132,9 +132,9 @@ class DamagedFiles(TableRewriter):
             cuts = _LostTimeRanges(damaged, {one.table: self._table(one.table) for one in damaged})
         withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), partial(cuts.ranges_for_series, period=0))
         # Drop damaged files of spans and coverage first, because the next step reads those tables.
-        self._remove_from_tables([one for one in damaged if one.table in _EVIDENCE])
+        self._remove_from_tables([one for one in damaged if one.table in EVIDENCE_TABLES])
         self._remove(cuts.removals())
-        self._remove_from_tables([one for one in damaged if one.table not in _EVIDENCE])
+        self._remove_from_tables([one for one in damaged if one.table not in EVIDENCE_TABLES])
         # Repeat, because a fetch may have found its rows in the files meanwhile, and recorded them as complete again.
         self._remove(cuts.removals())
         return kept
