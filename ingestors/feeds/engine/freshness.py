@@ -7,6 +7,9 @@
 A frame's delay is the longest of three: how much later than usual the exchange's timestamps arrive, the round trip of
 the last ping, and the wait for a ping that is still unanswered. Times are monotonic and taken when a frame is
 processed, so a backlog in the ingestor counts like one in the network, and the host's clock does not matter.
+
+Data without timestamps can have been sent right after the last answered ping, a second before the unanswered one.
+So its connection is also late once that ping is 3 s old, plus the link's shortest round trip.
 """
 
 from __future__ import annotations
@@ -31,6 +34,10 @@ _DEAD_NS = 9 * SECOND_NS
 _DELAY_EXPIRY_NS = 2 * SECOND_NS
 _NEW_CLOCK_NS = 600 * SECOND_NS
 """A delay that lasts this long, although pings are answered at once, is treated as a clock offset."""
+_UNPROVED_NS = 3 * SECOND_NS
+"""How long ago data without timestamps may have been sent. Each frame is checked, so timers need no margin."""
+_EXTRA_ROUND_TRIP_NS = 1_500_000_000
+"""With a round trip that much above the shortest, such data would become late again between two pongs."""
 _STEPPED_BACK_COUNT = 5
 _REPLAY_NS = 600 * SECOND_NS
 """Messages that are older on arrival come from a recording, which may be played at any pace."""
@@ -140,7 +147,11 @@ class ConnectionFreshness:
         self._pinged_ns: int | None = None
         self._pings_in_silence = 0
         self._round_trip_ns: int | None = None
+        self._shortest_round_trip_ns = INT64_MAX
         self._answered_ping_ns: int | None = None
+        self._proved_ns = now_ns
+        """The earliest time at which the next frame would have arrived without a delay."""
+        self._pong_ns = now_ns
         self._read_ns = now_ns
         self.is_read_promptly = False
 
@@ -196,6 +207,9 @@ class ConnectionFreshness:
         """Update the delay and staleness when a frame of any kind is processed."""
         self._allow_for_pause(now_ns)
         self.check(now_ns)
+        if not self._has_data and not self._unanswered and self._frame_ns > self._pong_ns:
+            # The last frame was a heartbeat. A connection that brings only those is not pinged.
+            self._proved_ns = self._frame_ns
         self._frame_ns = now_ns
         self._pings_in_silence = 0
         self._update_delay(now_ns)
@@ -215,6 +229,9 @@ class ConnectionFreshness:
         while self._unanswered and self._unanswered[0][0] <= number <= self._ping_number:
             self._answered_ping_ns = self._unanswered.popleft()[1]
             self._round_trip_ns = now_ns - self._answered_ping_ns
+            self._shortest_round_trip_ns = min(self._shortest_round_trip_ns, self._round_trip_ns)
+            self._proved_ns = self._answered_ping_ns + self._shortest_round_trip_ns
+            self._pong_ns = now_ns
 
     def check(self, now_ns: int) -> str:
         """Return :attr:`stale_reason` as of now."""
@@ -279,13 +296,22 @@ class ConnectionFreshness:
 
     def _update_delay(self, now_ns: int) -> None:
         delay_ns = self._delay_ns = max(self._ping_delay_ns(now_ns), self._timestamp_delay_ns(now_ns))
-        if delay_ns >= STALE_NS:
+        is_unproved = self._has_undated_data and self._is_unproved(now_ns)
+        if delay_ns >= STALE_NS or is_unproved:
             self.stale_reason = LATE
-        if delay_ns >= PROMPT_NS:
+        if delay_ns >= PROMPT_NS or is_unproved:
             self._prompt_since_ns = None
         elif self._prompt_since_ns is None:
             self._prompt_since_ns = now_ns
             self._data_since_ns = None
+
+    def _is_unproved(self, now_ns: int) -> bool:
+        """Return whether pings fail to show that data without timestamps is on time."""
+        if self._round_trip_ns is None:
+            return False
+        if self.stale_reason and self._round_trip_ns - self._shortest_round_trip_ns >= _EXTRA_ROUND_TRIP_NS:
+            return True
+        return now_ns - self._proved_ns >= _UNPROVED_NS
 
     def _ping_delay_ns(self, now_ns: int) -> int:
         if self._round_trip_ns is None:

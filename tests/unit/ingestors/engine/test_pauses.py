@@ -42,7 +42,7 @@ def test_a_backlog_without_timestamps_is_late_although_a_pong_has_come_well_befo
     proof.on_pong(proof.on_ping(0), 1)
     proof.on_frame(1)
     proof.on_data(0, 1, 1)
-    for number in [proof.on_ping(seconds * S) for seconds in (1, 2, 3)]:
+    for number in [proof.on_ping(seconds * S) for seconds in (1, 2, 4)]:
         proof.on_pong(number, 5 * S)
         proof.on_frame(5 * S)
     if backlog_ms is not None:
