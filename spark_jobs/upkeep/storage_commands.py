@@ -108,12 +108,16 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
 
 
 def _warn_of_lost_commits(repair: Repair, *, dry_run: bool) -> None:
-    click.echo(
-        f"warning: {repair.table} {'would lose' if dry_run else 'has lost'} its commits after that version, because "
-        f"{repair.given_up} or one of its files is damaged or gone. Repeat the imports and deletions of that time. "
-        "If a backup has them, fill from it with `relay import --fill` before you back up into its folder again",
-        err=True,
-    )
+    if repair.is_resumed:
+        click.echo(f"warning: an interrupted rebuild has left the complete time of {repair.table} in doubt", err=True)
+    else:
+        click.echo(
+            f"warning: {repair.table} {'would lose' if dry_run else 'has lost'} its commits after that version, "
+            f"because {repair.given_up} or one of its files is damaged or gone. Repeat the imports and deletions of "
+            "that time. If a backup has them, fill from it with `relay import --fill` before you back up into its "
+            "folder again",
+            err=True,
+        )
     for (ticker, period), ranges in sorted(repair.withdrawn.items()):
         series = f"{ticker} {format_period(period)}" if period else ticker
         click.echo(f"  {series}: no longer known to be complete in {describe(ranges)}", err=True)

@@ -22,8 +22,10 @@ from relay.tables.iceberg.checked_scans import checked_entries, checked_manifest
 from relay.tables.iceberg.claims import (
     EVIDENCE_TABLES,
     ROW_TABLES,
+    UNFINISHED,
     Claims,
     changes_rows_outside_log,
+    lacks_imported_rows,
     tables_with_removals,
 )
 from relay.tables.iceberg.files import is_local, plain_path
@@ -62,6 +64,11 @@ class Repair:
     withdrawn: Claims = field(default_factory=dict)
     """The time that no longer counts as complete because of that."""
 
+    @property
+    def is_resumed(self) -> bool:
+        """Whether this finishes an interrupted rebuild, which may have taken the table's evidence back."""
+        return (self.given_up or "").endswith(UNFINISHED)
+
 
 def rebuild_catalog(
     settings: TableSettings, *, dry_run: bool = False, wait: Callable[[float], None] = time.sleep
@@ -80,8 +87,9 @@ def rebuild_catalog(
         names = stored_tables(settings.warehouse, settings.properties)
         if not names:
             raise SettingsError(f"expected tables in {settings.warehouse}, found none; check the setting warehouse")
-        rows = {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
+        rows = _rows_by_table(catalog)
         repairs = [repair for name in names if (repair := _plan_repair(settings, name, rows.get(name)))]
+        repairs = [_notice_older_folder(catalog, repair, repairs) for repair in repairs]
         if dry_run:
             return repairs
         if any(repair.was for repair in repairs):
@@ -102,21 +110,66 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
     for repair in repairs:
         if repair.was is None:
             add_table(catalog, NAMESPACE, repair.table, _recorded_location(catalog, repair, str(repair.given_up)))
-    rows = {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
-    done = []
+    of_evidence = [one for one in repairs if one.table in EVIDENCE_TABLES]
+    of_rows = {one.table: one for one in repairs if one.table in ROW_TABLES}
+    doubted = _block_tables_with_removals(catalog, of_evidence)
+    rows = _rows_by_table(catalog)
+    # The evidence goes back first, because a withdrawal reads it.
+    done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
     with closing(LostCommits(settings)) as lost:
-        # The evidence goes back first, because a withdrawal reads it.
-        for repair in sorted(repairs, key=lambda one: one.table not in EVIDENCE_TABLES):
-            back_ms = _read_version(catalog, repair).last_updated_ms
-            withdrawn = lost.withdraw(repair.table, back_ms) if repair.table in ROW_TABLES else {}
-            if not _apply_repair(catalog, repair, rows[repair.table]):
-                continue
-            if repair.table in EVIDENCE_TABLES:
-                for name in tables_with_removals(catalog, repair.table, back_ms):
-                    for key, ranges in lost.withdraw(name, 0).items():
-                        withdrawn[key] = union([*withdrawn.get(key, ()), *ranges])
-            done.append(replace(repair, withdrawn=withdrawn))
+        for name, repair in of_rows.items():
+            is_doubted = name in doubted or repair.is_resumed
+            withdrawn = lost.withdraw(name, 0 if is_doubted else _read_version(catalog, repair).last_updated_ms)
+            if _apply_repair(catalog, repair, rows[name]):
+                done.append(replace(repair, withdrawn=withdrawn))
+        for name in sorted(doubted.keys() - of_rows.keys()):
+            withdrawn = lost.withdraw(name, 0)
+            point_to(catalog, rows[name], doubted[name])
+            if done:
+                done[0] = replace(done[0], withdrawn=_merged(done[0].withdrawn, withdrawn))
     return done
+
+
+def _block_tables_with_removals(catalog: SqlCatalog, of_evidence: list[Repair]) -> dict[str, str]:
+    """Make the tables unreadable whose removed rows the earlier evidence claims; return their metadata files by name.
+
+    If the process ends before those claims are withdrawn, reads fail, and the next rebuild finishes the work.
+    """
+    names = {
+        name
+        for repair in of_evidence
+        for name in tables_with_removals(catalog, repair.table, _read_version(catalog, repair).last_updated_ms)
+    }
+    locations = {}
+    for name in names:
+        # A writer may commit between the two steps.
+        while name not in locations:
+            row = _rows_by_table(catalog)[name]
+            location = str(row.metadata_location)
+            if point_to(catalog, row, f"{location.rpartition('/')[0]}/{version_number(location):05d}{UNFINISHED}"):
+                locations[name] = location
+    return locations
+
+
+def _merged(first: Claims, second: Claims) -> Claims:
+    return {key: union([*first.get(key, ()), *second.get(key, ())]) for key in first | second}
+
+
+def _rows_by_table(catalog: SqlCatalog) -> dict[str, CatalogRow]:
+    return {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
+
+
+def _notice_older_folder(catalog: SqlCatalog, repair: Repair, repairs: list[Repair]) -> Repair:
+    """Give up a table's later commits if its folder is older than its evidence, which a lost catalog cannot show."""
+    if repair.given_up or repair.table not in ROW_TABLES:
+        return repair
+    io = load_file_io(catalog.properties, repair.version.location)
+    # In a moved folder, the files are not yet where the metadata says.
+    with suppress(*DAMAGE, DamagedTableError):
+        evidence = {one.table: _read_version(catalog, one) for one in repairs if one.table in EVIDENCE_TABLES}
+        if lacks_imported_rows(repair.table, _read_version(catalog, repair), evidence, io):
+            return replace(repair, given_up=f"{repair.version.number + 1:05d}-unknown.metadata.json")
+    return repair
 
 
 def _plan_repair(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:

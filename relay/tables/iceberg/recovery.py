@@ -27,8 +27,11 @@ from relay.tables.iceberg.checked_scans import summary_file_count
 from relay.tables.iceberg.claims import (
     EVIDENCE_TABLES,
     ROW_TABLES,
+    UNFINISHED,
     changes_rows_outside_log,
     claims_after,
+    lacks_imported_rows,
+    load_evidence,
     tables_with_removals,
 )
 from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
@@ -93,31 +96,41 @@ def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]
 def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
     """If a table's newest commit is damaged, make its newest intact version current."""
     head = Path(plain_path(str(row.metadata_location)))
-    if is_intact(head, newest_only=True):
+    if head.name.endswith(UNFINISHED) or is_intact(head, newest_only=True):
         return
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
     if intact is None:
         return
-    intact_ms = _read_local_metadata(intact).last_updated_ms
-    if not _is_safe_to_roll_back(catalog, row.table_name, head, intact_ms):
+    version = _read_local_metadata(intact)
+    if not _is_safe_to_roll_back(catalog, row.table_name, head, version):
         return
-    if row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, intact_ms):
+    if row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, version.last_updated_ms):
         return
     if point_to(catalog, row, f"file://{intact}"):
         _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
 
 
-def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact_ms: int) -> bool:
+def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact: TableMetadata) -> bool:
     """Return whether a rollback loses no rows for good, and leaves no evidence for rows that are gone."""
     with suppress(*DAMAGE, DamagedTableError):
         if name in EVIDENCE_TABLES:
-            return not tables_with_removals(catalog, name, intact_ms)
+            return not tables_with_removals(catalog, name, intact.last_updated_ms)
         if name not in ROW_TABLES:
             return True
         with suppress(*DAMAGE):
             return not changes_rows_outside_log(_read_local_metadata(head).current_snapshot())
-        # The commit's own record is lost. An import or a fetch would have added evidence, which for bars goes back too.
-        return name == OHLC_TABLE or not claims_after(catalog, name, intact_ms)
+        # The commit's own record is lost. An import or a fetch would have added evidence.
+        if name != OHLC_TABLE:
+            return not claims_after(catalog, name, intact.last_updated_ms)
+        return not _has_lost_imported_bars(catalog, intact)
+    return False
+
+
+def _has_lost_imported_bars(catalog: SqlCatalog, intact: TableMetadata) -> bool:
+    """Return whether bars that cannot be fetched again came after a version. Other bars go back with their coverage."""
+    # A power cut can damage the newest commit of the coverage too.
+    with suppress(*DAMAGE, DamagedTableError):
+        return lacks_imported_rows(OHLC_TABLE, intact, load_evidence(catalog, OHLC_TABLE), SyncedFileIO())
     return False
 
 

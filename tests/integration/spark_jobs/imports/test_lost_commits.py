@@ -3,6 +3,8 @@
 import os
 import re
 import shutil
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ from relay.tables.backup import rebuild as rebuilding
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.errors import DamagedTableError
 from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.recovery import point_to
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
@@ -57,6 +60,11 @@ def truncate(path):
     os.truncate(path, path.stat().st_size - 40)
 
 
+def lose_catalog(ours):
+    for path in ours.folder.glob("catalog.db*"):
+        path.unlink()
+
+
 def rebuilt(ours):
     return CliRunner().invoke(rebuild, ["--data", str(ours.data)], catch_exceptions=False).output
 
@@ -89,8 +97,7 @@ def test_a_damaged_import_fails_until_it_is_given_up_and_then_its_time_is_missin
     assert len(data_files(tmp_path / "backup")) == 2
 
     if is_catalog_lost:
-        for path in ours.folder.glob("catalog.db*"):
-            path.unlink()
+        lose_catalog(ours)
     assert f"{BTC}: no longer known to be complete" in rebuilt(ours)
     assert trade_count(ours) == len(FIRST)
     assert not is_complete(ours, seconds(620, 621))
@@ -102,8 +109,9 @@ def test_a_damaged_import_fails_until_it_is_given_up_and_then_its_time_is_missin
     assert is_complete(ours, seconds(601, 659))
 
 
+@pytest.mark.parametrize("is_catalog_lost", [False, True])
 @pytest.mark.parametrize("name", ["ticks", "ohlc"])
-def test_a_table_that_alone_is_restored_loses_the_evidence_of_later_imports(ours, tmp_path, name):
+def test_a_table_that_alone_is_restored_loses_the_evidence_of_later_imports(ours, tmp_path, name, is_catalog_lost):
     load_trades(ours, "first.csv", FIRST)
     ours.load(bar_file([0, 1], price=1))
     back_up(ours.data, tmp_path / "backup")
@@ -112,6 +120,8 @@ def test_a_table_that_alone_is_restored_loses_the_evidence_of_later_imports(ours
     place = Path("lake", "warehouse", "market", name)
     shutil.rmtree(ours.data / place)
     shutil.copytree(tmp_path / "backup" / place, ours.data / place)
+    if is_catalog_lost:
+        lose_catalog(ours)
 
     assert f"warning: {name} has lost its commits" in rebuilt(ours)
     covered = open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
@@ -135,6 +145,64 @@ def test_damaged_spans_do_not_go_back_to_claim_the_rows_of_an_import_that_was_un
     assert "warning: spans has lost its commits" in rebuilt(ours)
     assert trade_count(ours) == len(FIRST)
     assert not is_complete(ours, seconds(620, 621))
+
+
+def test_a_lost_catalog_alone_withdraws_nothing(ours):
+    load_trades(ours, "first.csv", FIRST)
+    ours.load(bar_file([0, 1], price=1))
+    lose_catalog(ours)
+    assert "warning" not in rebuilt(ours)
+    assert is_complete(ours, seconds(1, 59))
+    assert span(0, 2) in open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
+
+
+class KilledError(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("is_catalog_lost", [False, True])
+@pytest.mark.parametrize("steps", range(3))
+def test_a_rebuild_that_is_killed_claims_no_removed_rows_and_is_finished_by_the_next(
+    ours, monkeypatch, steps, is_catalog_lost
+):
+    load_trades(ours, "first.csv", FIRST)
+    load_trades(ours, "second.csv", SECOND)
+    ours.run(command, "--undo", "second.csv", "--yes")
+    truncate(head_file(ours, "spans", "list"))
+    if is_catalog_lost:
+        lose_catalog(ours)
+    done = count()
+
+    def point_and_die(*arguments):
+        is_moved = point_to(*arguments)
+        if next(done) == steps:
+            raise KilledError
+        return is_moved
+
+    monkeypatch.setattr(rebuilding, "point_to", point_and_die)
+    with pytest.raises(KilledError):
+        rebuilding.rebuild_catalog(ours.settings)
+    monkeypatch.setattr(rebuilding, "point_to", point_to)
+
+    open_writable_tables(ours.settings)
+    with suppress(DamagedTableError):
+        assert not is_complete(ours, seconds(620, 621))
+    rebuilt(ours)
+    assert trade_count(ours) == len(FIRST)
+    assert not is_complete(ours, seconds(620, 621))
+    assert rebuilt(ours) == "the catalog is current\n"
+
+
+def test_an_import_of_bars_with_a_torn_metadata_file_is_not_rolled_back_unasked(ours):
+    ours.load(bar_file([0, 1], price=1))
+    ours.load(bar_file([5, 6], price=1))
+    truncate(head_file(ours, "ohlc", "metadata"))
+
+    open_writable_tables(ours.settings)
+    with pytest.raises(DamagedTableError, match="copy that file back from a backup"):
+        existing_table(open_catalog(ours.settings), "ohlc")
+    assert "warning: ohlc has lost its commits" in rebuilt(ours)
+    assert span(5, 7) not in open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
 
 
 @pytest.mark.parametrize("pattern", [rb'"current-snapshot-id":\d{6}', rb'"name":"amount', rb'"snapshots'])
