@@ -52,6 +52,7 @@ __all__ = [
     "TableSettings",
     "add_day_partition_spec",
     "check_catalog_name",
+    "check_not_lost",
     "ensure_tables",
     "existing_table",
     "open_catalog",
@@ -147,7 +148,7 @@ def ensure_tables(catalog: Catalog, *, rolls_back: bool = True) -> None:
         with suppress(TableAlreadyExistsError, CommitFailedException, DamagedTableError):
             table = open_table(catalog, name)
             if table is None:
-                _check_not_lost(catalog, name)
+                check_not_lost(catalog, name)
                 table = _create_table(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
@@ -173,7 +174,7 @@ def check_catalog_name(catalog: Catalog) -> None:
         )
 
 
-def _check_not_lost(catalog: Catalog, name: str) -> None:
+def check_not_lost(catalog: Catalog, name: str) -> None:
     """Refuse to recreate a table that the catalog has lost. A new table in its folder would hide the old rows."""
     if not isinstance(catalog, SqlCatalog):
         return

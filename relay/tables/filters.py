@@ -34,7 +34,6 @@ __all__ = [
     "coverage_kind_filter",
     "equal_filter",
     "exchanges_filter",
-    "imported_evidence_filter",
     "jobs_filter",
     "markets_filter",
     "merged_bars_filter",
@@ -196,11 +195,6 @@ def claimed_spans_filter(kind: str, sources: Iterable[str]) -> BooleanExpression
     """Match a kind's spans that are from one of the sources, or that name no row."""
     names_no_row = And(IsNull("first_number"), IsNull("last_number"))
     return And(EqualTo("kind", kind), Or(In("source", list(map(str, sources))), names_no_row))
-
-
-def imported_evidence_filter(matching: BooleanExpression) -> BooleanExpression:
-    """Narrow a filter of spans or of coverage to the rows that imports wrote."""
-    return And(matching, equal_filter("source", "IMPORT"))
 
 
 def coverage_kind_filter(*, of_bars: bool) -> BooleanExpression:

@@ -19,7 +19,7 @@ from pyiceberg.io import load_file_io
 from pyiceberg.table.metadata import TableMetadataUtil
 
 from relay.errors import RetryableError, SettingsError, StorageError
-from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
+from relay.tables.catalog import check_catalog_name, check_not_lost, open_sql_catalog, storage_errors
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
 from relay.tables.iceberg.avro_files import is_readable_avro
 from relay.tables.iceberg.checked_reads import check_file, unchecked
@@ -27,7 +27,7 @@ from relay.tables.iceberg.files import SyncedFileIO, file_system, is_local, list
 from relay.tables.iceberg.metadata_files import decode_metadata, encode_metadata
 from relay.tables.iceberg.recovery import catalog_rows, set_tables, snapshot_files_with_sizes
 from relay.tables.read.damage import quarantine_folder
-from relay.tables.schema import NAMESPACE, OHLC_TABLE
+from relay.tables.schema import NAMESPACE, OHLC_TABLE, TABLE_COLUMNS
 from relay.tables.settings import TableSettings, folder_table_settings
 
 __all__ = ["FILES_AT_ONCE", "TableCopy", "current_metadata_files", "metadata_without_history"]
@@ -123,6 +123,10 @@ class TableCopy:
         with open_sql_catalog(self._source, what="back up") as catalog, storage_errors("reading the catalog"):
             check_catalog_name(catalog)
             rows = catalog_rows(catalog)
+            # The copy of a table that the catalog has lost would be deleted.
+            listed = {row.table_name for row in rows if row.table_namespace == NAMESPACE}
+            for name in sorted(TABLE_COLUMNS.keys() - listed) if listed else ():
+                check_not_lost(catalog, name)
         # Read the metadata files in parallel, because a busy table keeps them for only half a minute.
         with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
             return list(pool.map(self._read_table_head, rows))

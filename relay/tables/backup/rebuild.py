@@ -25,12 +25,12 @@ from relay.tables.iceberg.claims import (
     UNFINISHED,
     Claims,
     changes_rows_outside_log,
-    lacks_imported_rows,
-    tables_with_removals,
+    has_removals_after,
 )
+from relay.tables.iceberg.commit_order import is_ahead_of
 from relay.tables.iceberg.files import is_local, plain_path
 from relay.tables.iceberg.metadata_files import read_metadata
-from relay.tables.iceberg.recovery import DAMAGE, add_table, catalog_rows, point_to, snapshot_files_with_sizes
+from relay.tables.iceberg.recovery import DAMAGE, add_tables, catalog_rows, point_to, snapshot_files_with_sizes
 from relay.tables.iceberg.versions import (
     Version,
     stored_files,
@@ -89,7 +89,8 @@ def rebuild_catalog(
             raise SettingsError(f"expected tables in {settings.warehouse}, found none; check the setting warehouse")
         rows = _rows_by_table(catalog)
         repairs = [repair for name in names if (repair := _plan_repair(settings, name, rows.get(name)))]
-        repairs = [_notice_older_folder(catalog, repair, repairs) for repair in repairs]
+        versions = _versions_after_repair(catalog, repairs, rows)
+        repairs = [_notice_older_folder(repair, versions) for repair in repairs]
         if dry_run:
             return repairs
         if any(repair.was for repair in repairs):
@@ -98,7 +99,15 @@ def rebuild_catalog(
             wait(catalog_timeout_s(settings.properties))
         with suppress(NamespaceAlreadyExistsError):
             catalog.create_namespace(NAMESPACE)
-        done = [one for one in repairs if not one.given_up and _apply_repair(catalog, one, rows.get(one.table))]
+        # All lost tables are added at once, because a table that the catalog lacks reads as empty. One that will go
+        # back first gets its damaged version, so that its reads fail until its evidence is right.
+        lost = {one.table: _recorded_location(catalog, one, one.given_up) for one in repairs if one.was is None}
+        added = add_tables(catalog, NAMESPACE, lost)
+        done = [
+            one
+            for one in repairs
+            if not one.given_up and (_apply_repair(catalog, one, rows[one.table]) if one.was else one.table in added)
+        ]
         return done + _go_back(settings, catalog, [one for one in repairs if one.given_up])
 
 
@@ -106,49 +115,44 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
     """Take tables back to earlier versions, and withdraw the evidence that then has no rows."""
     if not repairs:
         return []
-    # A table that the catalog has lost first gets its damaged version, so that reads fail until its evidence is right.
-    for repair in repairs:
-        if repair.was is None:
-            add_table(catalog, NAMESPACE, repair.table, _recorded_location(catalog, repair, str(repair.given_up)))
     of_evidence = [one for one in repairs if one.table in EVIDENCE_TABLES]
     of_rows = {one.table: one for one in repairs if one.table in ROW_TABLES}
-    doubted = _block_tables_with_removals(catalog, of_evidence)
+    versions = _versions_after_repair(catalog, repairs, _rows_by_table(catalog))
+    doubted = {name for name, one in of_rows.items() if one.is_resumed} | {
+        name
+        for name in versions.keys() & ROW_TABLES
+        for one in of_evidence
+        if has_removals_after(name, versions[name], one.table, versions[one.table])
+    }
+    blocked = {name: _block_table(catalog, name) for name in sorted(doubted)}
     rows = _rows_by_table(catalog)
     # The evidence goes back first, because a withdrawal reads it.
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
     with closing(LostCommits(settings)) as lost:
         for name, repair in of_rows.items():
-            is_doubted = name in doubted or repair.is_resumed
-            withdrawn = lost.withdraw(name, 0 if is_doubted else _read_version(catalog, repair).last_updated_ms)
+            withdrawn = lost.withdraw(name, 0 if name in doubted else versions[name].last_updated_ms)
             if _apply_repair(catalog, repair, rows[name]):
                 done.append(replace(repair, withdrawn=withdrawn))
-        for name in sorted(doubted.keys() - of_rows.keys()):
+        for name in blocked.keys() - of_rows.keys():
             withdrawn = lost.withdraw(name, 0)
-            point_to(catalog, rows[name], doubted[name])
+            point_to(catalog, rows[name], blocked[name])
             if done:
                 done[0] = replace(done[0], withdrawn=_merged(done[0].withdrawn, withdrawn))
+        for name in blocked:
+            lost.forget_followed(name, EVIDENCE_TABLES)
     return done
 
 
-def _block_tables_with_removals(catalog: SqlCatalog, of_evidence: list[Repair]) -> dict[str, str]:
-    """Make the tables unreadable whose removed rows the earlier evidence claims; return their metadata files by name.
+def _block_table(catalog: SqlCatalog, name: str) -> str:
+    """Make a table unreadable, and return the metadata file that the catalog named.
 
-    If the process ends before those claims are withdrawn, reads fail, and the next rebuild finishes the work.
+    If the process ends before the table's evidence is right, reads fail, and the next rebuild finishes the work.
     """
-    names = {
-        name
-        for repair in of_evidence
-        for name in tables_with_removals(catalog, repair.table, _read_version(catalog, repair).last_updated_ms)
-    }
-    locations = {}
-    for name in names:
-        # A writer may commit between the two steps.
-        while name not in locations:
-            row = _rows_by_table(catalog)[name]
-            location = str(row.metadata_location)
-            if point_to(catalog, row, f"{location.rpartition('/')[0]}/{version_number(location):05d}{UNFINISHED}"):
-                locations[name] = location
-    return locations
+    while True:
+        row = _rows_by_table(catalog)[name]
+        location = str(row.metadata_location)
+        if point_to(catalog, row, f"{location.rpartition('/')[0]}/{version_number(location):05d}{UNFINISHED}"):
+            return location
 
 
 def _merged(first: Claims, second: Claims) -> Claims:
@@ -159,16 +163,29 @@ def _rows_by_table(catalog: SqlCatalog) -> dict[str, CatalogRow]:
     return {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
 
 
-def _notice_older_folder(catalog: SqlCatalog, repair: Repair, repairs: list[Repair]) -> Repair:
-    """Give up a table's later commits if its folder is older than its evidence, which a lost catalog cannot show."""
-    if repair.given_up or repair.table not in ROW_TABLES:
+def _versions_after_repair(
+    catalog: SqlCatalog, repairs: list[Repair], rows: dict[str, CatalogRow]
+) -> dict[str, TableMetadata]:
+    """Return the version that each table of rows or of evidence will have."""
+    by_table = {one.table: one for one in repairs}
+    versions = {}
+    for name in (*ROW_TABLES, *EVIDENCE_TABLES):
+        if name in by_table:
+            versions[name] = _read_version(catalog, by_table[name])
+        elif name in rows:
+            # In a moved folder, the file is not yet where the catalog says.
+            with suppress(*DAMAGE):
+                versions[name] = catalog.load_table((NAMESPACE, name)).metadata
+    return versions
+
+
+def _notice_older_folder(repair: Repair, versions: dict[str, TableMetadata]) -> Repair:
+    """Give up a table's later commits if another table relies on them. A lost catalog cannot show that."""
+    version = versions.get(repair.table)
+    if repair.given_up or version is None:
         return repair
-    io = load_file_io(catalog.properties, repair.version.location)
-    # In a moved folder, the files are not yet where the metadata says.
-    with suppress(*DAMAGE, DamagedTableError):
-        evidence = {one.table: _read_version(catalog, one) for one in repairs if one.table in EVIDENCE_TABLES}
-        if lacks_imported_rows(repair.table, _read_version(catalog, repair), evidence, io):
-            return replace(repair, given_up=f"{repair.version.number + 1:05d}-unknown.metadata.json")
+    if any(is_ahead_of(other, repair.table, version) for other in versions.values()):
+        return replace(repair, given_up=f"{repair.version.number + 1:05d}-unknown.metadata.json")
     return repair
 
 
@@ -208,6 +225,9 @@ def _given_up_file(io: FileIO, name: str, named: str | None, versions: list[Vers
         # The table's folder is older than the catalog, as after it alone was copied from a backup.
         return _file_name(named)
     for version in skipped:
+        if version.written_ns < chosen.written_ns and not _is_same_file(version.location, named):
+            # The table has gone back from this version before, and has had commits since.
+            continue
         with suppress(*DAMAGE):
             snapshot = read_metadata(io.new_input(version.location)).current_snapshot()
             if name in ROW_TABLES and not changes_rows_outside_log(snapshot):
@@ -247,17 +267,14 @@ def _data_files(io: FileIO, version: Version, metadata: TableMetadata) -> Iterat
                 yield plain_path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
 
 
-def _apply_repair(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
+def _apply_repair(catalog: SqlCatalog, repair: Repair, row: CatalogRow) -> bool:
     """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
-    location = _recorded_location(catalog, repair, _file_name(repair.version.location))
-    if row is not None:
-        return point_to(catalog, row, location)
-    return add_table(catalog, NAMESPACE, repair.table, location)
+    return point_to(catalog, row, _recorded_location(catalog, repair))
 
 
-def _recorded_location(catalog: SqlCatalog, repair: Repair, file_name: str) -> str:
+def _recorded_location(catalog: SqlCatalog, repair: Repair, file_name: str | None = None) -> str:
     """Return where a metadata file lies by the table's own record. If the folder was moved, `relay up` relocates it."""
-    return f"{_read_version(catalog, repair).location}/metadata/{file_name}"
+    return f"{_read_version(catalog, repair).location}/metadata/{file_name or _file_name(repair.version.location)}"
 
 
 def _read_version(catalog: SqlCatalog, repair: Repair) -> TableMetadata:

@@ -52,7 +52,10 @@ def read_metadata(file: InputFile) -> TableMetadata:
     if known is not None and known[0] == digest:
         return known[1]
     _check_checksum(data, file.location)
-    metadata = FromByteStream.table_metadata(io.BytesIO(data), compression=Compressor.get_compressor(file.location))
+    try:
+        metadata = FromByteStream.table_metadata(io.BytesIO(data), compression=Compressor.get_compressor(file.location))
+    except ValidationError as error:
+        raise ValueError(f"{file.location} is truncated or altered") from error
     _check_current_snapshot(
         metadata.current_snapshot_id, (one.snapshot_id for one in metadata.snapshots), file.location
     )
@@ -88,7 +91,10 @@ def write_metadata(metadata: TableMetadata, file: OutputFile) -> None:
 def decode_metadata(data: bytes, location: str) -> dict[str, Any]:
     """Return the JSON of a metadata file without its checksum, or raise ValueError if the file is damaged."""
     _check_checksum(data, location)
-    metadata: dict[str, Any] = json.loads(data)
+    try:
+        metadata: dict[str, Any] = json.loads(data)
+    except ValueError as error:
+        raise ValueError(f"{location} is truncated or altered") from error
     metadata.pop(_CHECKSUM_KEY, None)
     ids = (one.get("snapshot-id") for one in metadata.get("snapshots", ()))
     _check_current_snapshot(metadata.get("current-snapshot-id"), ids, location)

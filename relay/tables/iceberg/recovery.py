@@ -30,8 +30,7 @@ from relay.tables.iceberg.claims import (
     UNFINISHED,
     changes_rows_outside_log,
     claims_after,
-    lacks_imported_rows,
-    load_evidence,
+    is_behind_evidence,
     tables_with_removals,
 )
 from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
@@ -42,7 +41,7 @@ from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
 
 __all__ = [
     "DAMAGE",
-    "add_table",
+    "add_tables",
     "catalog_rows",
     "check_avro",
     "earlier_versions",
@@ -71,15 +70,16 @@ def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
     return [row for row in catalog_rows(catalog) if _ABSOLUTE.match(row.metadata_location or "")]
 
 
-def add_table(catalog: SqlCatalog, namespace: str, name: str, metadata_location: str) -> bool:
-    """Register a table in the catalog without opening it; return False if another process has done so meanwhile."""
-    place = {"catalog_name": catalog.name, "table_namespace": namespace, "table_name": name}
-    try:
-        with catalog.engine.begin() as connection:
-            connection.execute(insert(CatalogRow).values(**place, metadata_location=metadata_location))
-    except IntegrityError:
-        return False
-    return True
+def add_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]) -> set[str]:
+    """Register tables in one transaction, without opening them. Return those that no other process has added first."""
+    place = {"catalog_name": catalog.name, "table_namespace": namespace}
+    while True:
+        with suppress(IntegrityError), catalog.engine.begin() as connection:
+            names = locations.keys() - set(connection.scalars(select(CatalogRow.table_name).filter_by(**place)))
+            for name in names:
+                row = {"table_name": name, "metadata_location": locations[name]}
+                connection.execute(insert(CatalogRow).values(**place, **row))
+            return names
 
 
 def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]) -> None:
@@ -114,23 +114,15 @@ def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact: Ta
     """Return whether a rollback loses no rows for good, and leaves no evidence for rows that are gone."""
     with suppress(*DAMAGE, DamagedTableError):
         if name in EVIDENCE_TABLES:
-            return not tables_with_removals(catalog, name, intact.last_updated_ms)
+            return not tables_with_removals(catalog, name, intact)
         if name not in ROW_TABLES:
             return True
+        if is_behind_evidence(catalog, name, intact):
+            return False
         with suppress(*DAMAGE):
             return not changes_rows_outside_log(_read_local_metadata(head).current_snapshot())
-        # The commit's own record is lost. An import or a fetch would have added evidence.
-        if name != OHLC_TABLE:
-            return not claims_after(catalog, name, intact.last_updated_ms)
-        return not _has_lost_imported_bars(catalog, intact)
-    return False
-
-
-def _has_lost_imported_bars(catalog: SqlCatalog, intact: TableMetadata) -> bool:
-    """Return whether bars that cannot be fetched again came after a version. Other bars go back with their coverage."""
-    # A power cut can damage the newest commit of the coverage too.
-    with suppress(*DAMAGE, DamagedTableError):
-        return lacks_imported_rows(OHLC_TABLE, intact, load_evidence(catalog, OHLC_TABLE), SyncedFileIO())
+        # The commit's own record is lost. A fetch would have added evidence, which for bars goes back too.
+        return name == OHLC_TABLE or not claims_after(catalog, name, intact.last_updated_ms)
     return False
 
 

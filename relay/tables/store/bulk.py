@@ -13,7 +13,7 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
 
 from relay.model.ranges import Range
-from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
+from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.transaction import commit
@@ -27,7 +27,9 @@ from relay.tables.filters import (
     union,
 )
 from relay.tables.iceberg.checked_scans import CheckedScan
-from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, conform_to_schema
+from relay.tables.iceberg.claims import EVIDENCE_TABLES, ROW_TABLES, evidence_numbers
+from relay.tables.iceberg.commit_order import follows_properties
+from relay.tables.schema import SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, conform_to_schema
 from relay.tables.store.table_version import TableVersion
 
 __all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "SeriesView", "warehouse_properties"]
@@ -83,13 +85,15 @@ class BulkWriter:
     def __init__(self, settings: TableSettings) -> None:
         self.settings = settings
         self._catalog = open_catalog(settings)
+        self._unfollowed: dict[str, int] = {}
+        """By table, the sequence number of the rows that no commit of evidence has followed yet."""
         with storage_errors("creating the tables"):
             ensure_tables(self._catalog)
 
     def view(self, name: str, ticker: str, period_seconds: int = 0) -> SeriesView:
         """Return a series at the table's head."""
         with storage_errors(f"opening market.{name}"):
-            table = self._catalog.load_table((NAMESPACE, name))
+            table = existing_table(self._catalog, name)
         return SeriesView(name, table.metadata, warehouse_properties(table), ticker, period_seconds)
 
     def commit(
@@ -116,10 +120,32 @@ class BulkWriter:
             if read and _has_changed(view, table, view.matching(read)):
                 return False
             old, rest = without(table, view.matching(replaced)) if replaced else ([], [])
-            FileChange([*rest, *files], old).commit(table, {}, properties=properties)
+            self._commit_in_order(table, view.name, FileChange([*rest, *files], old), properties, removes=bool(old))
             return True
 
         return commit(self._catalog, view.name, attempt)
+
+    def follow_rows(self) -> None:
+        """Name the committed rows in ``spans`` if they had no evidence, so that they are never rolled back unasked."""
+        if self._unfollowed:
+            commit(
+                self._catalog,
+                SPANS_TABLE,
+                lambda table: self._commit_in_order(table, SPANS_TABLE, FileChange([], []), {}, removes=False),
+            )
+
+    def _commit_in_order(
+        self, table: Table, name: str, change: FileChange, properties: dict[str, str], *, removes: bool
+    ) -> None:
+        if name in EVIDENCE_TABLES:
+            change.commit(table, {}, properties=properties | follows_properties(table.metadata, self._unfollowed))
+            self._unfollowed = {}
+            return
+        followed = evidence_numbers(self._catalog, name) if removes else {}
+        number = table.metadata.next_sequence_number()
+        change.commit(table, {}, properties=properties | follows_properties(table.metadata, followed))
+        if name in ROW_TABLES:
+            self._unfollowed[name] = number
 
 
 def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) -> bool:

@@ -90,6 +90,7 @@ def commit_bulk(
                 _commit_rows(writer, series, pending, read, file_names)
             if series.period_seconds and pending.covered:
                 _commit_coverage(writer, reader, series, pending.covered, now_ns)
+        writer.follow_rows()
     except _WriteConflictError:
         return False
     finally:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -11,7 +11,8 @@ from pyiceberg.expressions import AlwaysTrue
 from relay.model.evidence import LOSS_NUMBER
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
-from relay.tables.iceberg.claims import Claims, claims_after
+from relay.tables.iceberg.claims import EVIDENCE_TABLES, Claims, claims_after
+from relay.tables.iceberg.commit_order import follows_key
 from relay.tables.rows.deleted import KIND_OF_TABLE
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE, TICKS_TABLE
@@ -32,8 +33,18 @@ class LostCommits(TableRewriter):
     def withdraw(self, name: str, after_ms: int) -> Claims:
         """Withdraw and return what has been claimed about the rows of table ``name`` since a moment."""
         claims = claims_after(self._catalog, name, after_ms)
-        if not claims:
-            return claims
+        if claims:
+            self._cut(name, claims)
+        for evidence in EVIDENCE_TABLES:
+            self.forget_followed(evidence, [name])
+        return claims
+
+    def forget_followed(self, name: str, others: Iterable[str]) -> None:
+        """Record that table ``name`` no longer relies on the commits that other tables have lost."""
+        keys = {follows_key(other) for other in others}
+        self._commit(name, unset=keys, is_due=lambda table: bool(keys & table.properties.keys()))
+
+    def _cut(self, name: str, claims: Claims) -> None:
         kind = KIND_OF_TABLE[name]
 
         def of_series(ticker: str, own_kind: str) -> Sequence[Range]:
@@ -52,4 +63,3 @@ class LostCommits(TableRewriter):
         if name in (OHLC_TABLE, TICKS_TABLE):
             removals[COVERAGE_TABLE] = Removal(AlwaysTrue(), partial(cut_coverage, of_coverage))
         self._remove(removals)
-        return claims

@@ -21,6 +21,8 @@ from relay.tables.commits.priority_lock import hold_priority_lock
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
 from relay.tables.commits.windows import ManifestWindow, matching_windows
+from relay.tables.iceberg.claims import evidence_numbers
+from relay.tables.iceberg.commit_order import follows_properties
 from relay.tables.schema import COVERAGE_TABLE, SERIES_TABLES, SPANS_TABLE
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY
 from relay.tables.upkeep.dead_files import DeadFiles
@@ -156,12 +158,13 @@ class TableRewriter:
         # Create a snapshot even without files, because only a new snapshot makes a concurrent commit fail.
         change = FileChange(new, old)
         # Make streaming writers filter again only if properties change, since those decide which rows they accept.
-        marked = {**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex} if properties or unset else None
+        marked = {**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex} if properties or unset else {}
 
         def attempt(table: Table) -> bool:
             with contextlib.suppress(FilesGoneError):
                 if is_due(table):
-                    change.commit(table, {}, properties=marked, unset=unset)
+                    follows = follows_properties(table.metadata, evidence_numbers(self._catalog, name) if old else {})
+                    change.commit(table, {}, properties=marked | follows, unset=unset)
                     return True
             change.discard(table)
             return False

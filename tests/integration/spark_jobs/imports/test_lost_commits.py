@@ -9,15 +9,16 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from sqlalchemy import Engine, event
 
-from relay.errors import StorageError
+from relay.errors import SettingsError, StorageError
 from relay.model.ranges import Range, subtract_all
 from relay.supervisor.folder.backup import back_up
 from relay.tables.backup import rebuild as rebuilding
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.errors import DamagedTableError
 from relay.tables.iceberg.files import plain_path
-from relay.tables.iceberg.recovery import point_to
+from relay.tables.iceberg.recovery import catalog_rows, point_to
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
@@ -69,10 +70,24 @@ def rebuilt(ours):
     return CliRunner().invoke(rebuild, ["--data", str(ours.data)], catch_exceptions=False).output
 
 
-def load_trades(ours, name, times):
+def load_trades(ours, name, times, options=("--complete",)):
     path = ours.data / name
     path.write_text(without_ids(times))
-    ours.run(command, path, "--ticker", BTC, "--complete")
+    ours.run(command, path, "--ticker", BTC, *options)
+
+
+def load_quotes(ours, name, times, *options):
+    header = "exchange,symbol,timestamp,local_timestamp,ask_amount,ask_price,bid_price,bid_amount\n"
+    micros = [(T0 + second) * 10**6 + 1_000 for second in times]
+    rows = (f"binance,BTCUSDT,{one},{one + 900},1,101,100,{one // 10**6 % 997 + 1}\n" for one in micros)
+    (ours.data / name).write_text(header + "".join(rows))
+    ours.run(command, ours.data / name, "--ticker", BTC, *options)
+
+
+def restore_alone(ours, backup, name):
+    place = Path("lake", "warehouse", "market", name)
+    shutil.rmtree(ours.data / place)
+    shutil.copytree(backup / place, ours.data / place)
 
 
 def data_files(folder):
@@ -117,9 +132,7 @@ def test_a_table_that_alone_is_restored_loses_the_evidence_of_later_imports(ours
     back_up(ours.data, tmp_path / "backup")
     load_trades(ours, "second.csv", SECOND)
     ours.load(bar_file([5, 6], price=1))
-    place = Path("lake", "warehouse", "market", name)
-    shutil.rmtree(ours.data / place)
-    shutil.copytree(tmp_path / "backup" / place, ours.data / place)
+    restore_alone(ours, tmp_path / "backup", name)
     if is_catalog_lost:
         lose_catalog(ours)
 
@@ -131,6 +144,90 @@ def test_a_table_that_alone_is_restored_loses_the_evidence_of_later_imports(ours
     load_trades(ours, "second.csv", SECOND)
     assert trade_count(ours) == len(FIRST) + len(SECOND)
     assert is_complete(ours, seconds(601, 659))
+    lose_catalog(ours)
+    assert "warning" not in rebuilt(ours)
+
+
+def test_a_restored_table_is_noticed_without_a_catalog_although_it_has_some_rows_of_the_lost_import(ours, tmp_path):
+    load_trades(ours, "first.csv", FIRST)
+    back_up(ours.data, tmp_path / "backup")
+    load_trades(ours, "longer.csv", range(120))
+    restore_alone(ours, tmp_path / "backup", "ticks")
+    lose_catalog(ours)
+    assert "warning: ticks has lost its commits" in rebuilt(ours)
+    assert not is_complete(ours, seconds(90, 91))
+
+
+@pytest.mark.parametrize("is_catalog_lost", [False, True])
+def test_spans_that_alone_are_restored_claim_no_rows_that_were_removed_long_ago(ours, tmp_path, is_catalog_lost):
+    load_trades(ours, "first.csv", FIRST)
+    load_trades(ours, "second.csv", SECOND)
+    back_up(ours.data, tmp_path / "before")
+    ours.run(command, "--undo", "second.csv", "--yes")
+    load_trades(ours, "third.csv", range(900, 960))
+    # A backup has no earlier snapshots, like a table whose snapshots have expired.
+    back_up(ours.data, tmp_path / "after")
+    restore_alone(ours, tmp_path / "after", "ticks")
+    restore_alone(ours, tmp_path / "before", "spans")
+    if is_catalog_lost:
+        lose_catalog(ours)
+
+    assert "warning: spans has lost its commits" in rebuilt(ours)
+    assert not is_complete(ours, seconds(620, 621))
+    lose_catalog(ours)
+    assert "warning" not in rebuilt(ours)
+
+
+def test_a_version_that_was_given_up_raises_no_second_alarm(ours):
+    load_trades(ours, "first.csv", FIRST)
+    load_trades(ours, "second.csv", SECOND)
+    truncate(head_file(ours, "ticks", "metadata"))
+    rebuilt(ours)
+    load_trades(ours, "second.csv", SECOND)
+    lose_catalog(ours)
+    assert "warning" not in rebuilt(ours)
+    assert is_complete(ours, seconds(601, 659))
+
+
+def test_an_import_without_evidence_is_not_rolled_back_unasked_and_stays_in_the_backup(ours, tmp_path):
+    load_trades(ours, "first.csv", FIRST, options=())
+    load_trades(ours, "second.csv", SECOND, options=())
+    back_up(ours.data, tmp_path / "backup")
+    damaged = head_file(ours, "ticks", "metadata")
+    truncate(damaged)
+
+    with pytest.raises(DamagedTableError, match=damaged.name):
+        load_trades(ours, "third.csv", range(900, 960))
+    with pytest.raises(StorageError, match=damaged.name):
+        back_up(ours.data, tmp_path / "backup")
+    assert len(data_files(tmp_path / "backup")) == 2
+
+
+def test_a_table_that_the_catalog_has_lost_stays_in_the_backup(ours, tmp_path):
+    load_trades(ours, "first.csv", FIRST)
+    back_up(ours.data, tmp_path / "backup")
+    open_catalog(ours.settings).drop_table(("market", "ticks"))
+    with pytest.raises(SettingsError, match="rebuild-catalog"):
+        back_up(ours.data, tmp_path / "backup")
+    assert len(data_files(tmp_path / "backup")) == 1
+
+
+def test_a_rebuild_that_fails_while_it_adds_tables_adds_none(ours):
+    load_trades(ours, "first.csv", FIRST)
+    lose_catalog(ours)
+    inserts = count()
+
+    def die_at_a_late_insert(_connection, _cursor, statement, *_):
+        if statement.startswith("INSERT INTO iceberg_tables") and next(inserts) == 12:
+            raise KilledError
+
+    event.listen(Engine, "before_cursor_execute", die_at_a_late_insert)
+    try:
+        with pytest.raises(KilledError):
+            rebuilding.rebuild_catalog(ours.settings)
+    finally:
+        event.remove(Engine, "before_cursor_execute", die_at_a_late_insert)
+    assert catalog_rows(open_catalog(ours.settings)) == []
 
 
 def test_damaged_spans_do_not_go_back_to_claim_the_rows_of_an_import_that_was_undone(ours):
@@ -149,11 +246,16 @@ def test_damaged_spans_do_not_go_back_to_claim_the_rows_of_an_import_that_was_un
 
 def test_a_lost_catalog_alone_withdraws_nothing(ours):
     load_trades(ours, "first.csv", FIRST)
-    ours.load(bar_file([0, 1], price=1))
+    ours.load(bar_file([0, 1, 9], price=100))
+    ours.load(bar_file([0, 1, 9], price=100), complete=True)
+    load_quotes(ours, "quotes.csv", range(180), "--fill")
+    load_trades(ours, "second.csv", SECOND)
+    ours.run(command, "--undo", "second.csv", "--yes")
     lose_catalog(ours)
     assert "warning" not in rebuilt(ours)
     assert is_complete(ours, seconds(1, 59))
-    assert span(0, 2) in open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
+    assert is_complete(ours, seconds(1, 179), "quote")
+    assert span(0, 10) in open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
 
 
 class KilledError(BaseException):
@@ -238,16 +340,9 @@ def test_a_metadata_file_of_another_writer_without_its_current_snapshot_is_no_em
 
 @pytest.mark.parametrize("first_options", [[], ["--fill"]])
 def test_a_gap_in_a_file_that_replaces_quotes_is_missing(ours, first_options):
-    def load(name, times, *options):
-        header = "exchange,symbol,timestamp,local_timestamp,ask_amount,ask_price,bid_price,bid_amount\n"
-        micros = [(T0 + second) * 10**6 + 1_000 for second in times]
-        rows = (f"binance,BTCUSDT,{one},{one + 900},1,101,100,{one // 10**6 % 997 + 1}\n" for one in micros)
-        (ours.data / name).write_text(header + "".join(rows))
-        ours.run(command, ours.data / name, "--ticker", BTC, *options)
-
-    load("whole.csv", range(180), *first_options)
+    load_quotes(ours, "whole.csv", range(180), *first_options)
     assert is_complete(ours, seconds(1, 179), "quote")
-    load("holed.csv", [*range(60), *range(120, 180)], "--replace")
+    load_quotes(ours, "holed.csv", [*range(60), *range(120, 180)], "--replace")
     assert is_complete(ours, seconds(1, 59), "quote")
     assert not is_complete(ours, seconds(90, 91), "quote")
     assert is_complete(ours, seconds(121, 179), "quote")

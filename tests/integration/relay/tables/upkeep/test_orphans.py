@@ -156,7 +156,7 @@ def test_files_of_another_catalogs_table_in_the_same_folder_are_left_alone(tmp_p
     add_ticks(copied_tables(first), range(10))
     rows = contents(first, TICKS_TABLE, key=("ticker", "trade_number"))
     # Earlier releases and other engines create such a table without looking.
-    monkeypatch.setattr("relay.tables.catalog._check_not_lost", lambda *_: None)
+    monkeypatch.setattr("relay.tables.catalog.check_not_lost", lambda *_: None)
     add_ticks(copied_tables(second), range(20))
     for settings in (first, second):
         catalog = open_catalog(settings)
