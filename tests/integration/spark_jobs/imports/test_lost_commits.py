@@ -246,9 +246,9 @@ def test_damaged_spans_do_not_go_back_to_claim_the_rows_of_an_import_that_was_un
 
 def test_a_lost_catalog_alone_withdraws_nothing(ours):
     load_trades(ours, "first.csv", FIRST)
-    ours.load(bar_file([0, 1, 9], price=100))
-    ours.load(bar_file([0, 1, 9], price=100), complete=True)
-    load_quotes(ours, "quotes.csv", range(180), "--fill")
+    ours.load(bar_file([0, 1, 9], price=1))
+    ours.load(bar_file([0, 1, 9], price=1), complete=True)
+    load_quotes(ours, "quotes.csv", range(180), "--fill", "--accept-doubts")
     load_trades(ours, "second.csv", SECOND)
     ours.run(command, "--undo", "second.csv", "--yes")
     lose_catalog(ours)
