@@ -3,40 +3,30 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import closing, suppress
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from dataclasses import replace
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NamespaceAlreadyExistsError
-from pyiceberg.io import FileIO, load_file_io
-from pyiceberg.table.metadata import TableMetadata
 
-from relay.errors import SettingsError, StorageError
+from relay.errors import SettingsError
 from relay.model.ranges import union
-from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
-from relay.tables.errors import DamagedTableError
-from relay.tables.iceberg.checked_scans import checked_entries, checked_manifests
+from relay.tables.backup.repair_plan import Repair, plan_repairs, recorded_location, versions_after_repair
+from relay.tables.catalog import check_catalog_name, ensure_tables, open_sql_catalog, storage_errors
 from relay.tables.iceberg.claims import (
     EVIDENCE_TABLES,
     ROW_TABLES,
     UNFINISHED,
     Claims,
-    changes_rows_outside_log,
     has_removals_after,
 )
 from relay.tables.iceberg.commit_order import is_ahead_of
-from relay.tables.iceberg.files import is_local, plain_path
-from relay.tables.iceberg.metadata_files import read_metadata
-from relay.tables.iceberg.recovery import DAMAGE, add_tables, catalog_rows, point_to, snapshot_files_with_sizes
+from relay.tables.iceberg.files import file_system
+from relay.tables.iceberg.recovery import add_tables, catalog_rows, point_to
 from relay.tables.iceberg.versions import (
-    Version,
-    stored_files,
     stored_tables,
-    stored_versions,
-    table_location,
     version_number,
 )
 from relay.tables.schema import NAMESPACE
@@ -44,30 +34,6 @@ from relay.tables.settings import TableSettings, catalog_timeout_s
 from relay.tables.upkeep.lost_commits import LostCommits
 
 __all__ = ["Repair", "rebuild_catalog"]
-
-
-@dataclass(frozen=True, slots=True)
-class Repair:
-    """A table whose entry in the catalog was missing or outdated."""
-
-    table: str
-    was: str | None
-    """The metadata file that the catalog named."""
-    version: Version
-    competing_version: Version | None
-    """Another complete version with the same number as ``version``, written by a concurrent commit.
-
-    Only the lost catalog recorded which of the two commits had won.
-    """
-    given_up: str | None = None
-    """The name of a later metadata file whose commits nothing will repeat. They are lost with this repair."""
-    withdrawn: Claims = field(default_factory=dict)
-    """The time that no longer counts as complete because of that."""
-
-    @property
-    def is_resumed(self) -> bool:
-        """Whether this finishes an interrupted rebuild, which may have taken the table's evidence back."""
-        return (self.given_up or "").endswith(UNFINISHED)
 
 
 def rebuild_catalog(
@@ -79,7 +45,7 @@ def rebuild_catalog(
 
     Raises:
         SettingsError: the catalog is no SQL catalog, or the warehouse holds no table.
-        StorageError: no version of a table is whole. Nothing is changed then.
+        StorageError: no version of a table is whole, or one would go back in a moved folder. Nothing is changed then.
         RetryableError: the catalog or the warehouse does not answer.
     """
     with open_sql_catalog(settings, what="rebuild") as catalog, storage_errors("rebuilding the catalog"):
@@ -88,9 +54,7 @@ def rebuild_catalog(
         if not names:
             raise SettingsError(f"expected tables in {settings.warehouse}, found none; check the setting warehouse")
         rows = _rows_by_table(catalog)
-        repairs = [repair for name in names if (repair := _plan_repair(settings, name, rows.get(name)))]
-        versions = _versions_after_repair(catalog, repairs, rows)
-        repairs = [_notice_older_folder(repair, versions) for repair in repairs]
+        repairs = plan_repairs(settings, catalog, names, rows)
         if dry_run:
             return repairs
         if any(repair.was for repair in repairs):
@@ -101,14 +65,27 @@ def rebuild_catalog(
             catalog.create_namespace(NAMESPACE)
         # All lost tables are added at once, because a table that the catalog lacks reads as empty. One that will go
         # back first gets its damaged version, so that its reads fail until its evidence is right.
-        lost = {one.table: _recorded_location(catalog, one, one.given_up) for one in repairs if one.was is None}
+        lost = {one.table: recorded_location(catalog, one, one.given_up) for one in repairs if one.was is None}
         added = add_tables(catalog, NAMESPACE, lost)
         done = [
             one
             for one in repairs
             if not one.given_up and (_apply_repair(catalog, one, rows[one.table]) if one.was else one.table in added)
         ]
-        return done + _go_back(settings, catalog, [one for one in repairs if one.given_up])
+        done += _go_back(settings, catalog, [one for one in repairs if one.given_up])
+        return done + _replace_removed_tables(settings, catalog)
+
+
+def _replace_removed_tables(settings: TableSettings, catalog: SqlCatalog) -> list[Repair]:
+    """Create the tables anew whose folder is gone although others rely on them, and withdraw their evidence."""
+    rows = _rows_by_table(catalog)
+    versions = versions_after_repair(catalog, [], rows).values()
+    absent = sorted(set(ROW_TABLES) - rows.keys())
+    if not any(is_ahead_of(version, name, None) for version in versions for name in absent):
+        return []
+    ensure_tables(catalog, rolls_back=False)
+    repairs = plan_repairs(settings, catalog, absent, _rows_by_table(catalog))
+    return _go_back(settings, catalog, [one for one in repairs if one.given_up])
 
 
 def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]) -> list[Repair]:
@@ -117,7 +94,7 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
         return []
     of_evidence = [one for one in repairs if one.table in EVIDENCE_TABLES]
     of_rows = {one.table: one for one in repairs if one.table in ROW_TABLES}
-    versions = _versions_after_repair(catalog, repairs, _rows_by_table(catalog))
+    versions = versions_after_repair(catalog, repairs, _rows_by_table(catalog))
     doubted = {name for name, one in of_rows.items() if one.is_resumed} | {
         name
         for name in versions.keys() & ROW_TABLES
@@ -130,7 +107,8 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
     with closing(LostCommits(settings)) as lost:
         for name, repair in of_rows.items():
-            withdrawn = lost.withdraw(name, 0 if name in doubted else versions[name].last_updated_ms)
+            withdraws_all = name in doubted or not versions[name].snapshots
+            withdrawn = lost.withdraw(name, 0 if withdraws_all else versions[name].last_updated_ms)
             if _apply_repair(catalog, repair, rows[name]):
                 done.append(replace(repair, withdrawn=withdrawn))
         for name in blocked.keys() - of_rows.keys():
@@ -140,7 +118,17 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
                 done[0] = replace(done[0], withdrawn=_merged(done[0].withdrawn, withdrawn))
         for name in blocked:
             lost.forget_followed(name, EVIDENCE_TABLES)
+    for repair in done:
+        _rename_skipped_versions(settings, repair)
     return done
+
+
+def _rename_skipped_versions(settings: TableSettings, repair: Repair) -> None:
+    """Rename the versions that were given up, so that a later rebuild does not withdraw time for them again."""
+    for version in repair.skipped:
+        files, path = file_system(version.location, settings.properties)
+        with suppress(FileNotFoundError):
+            files.move(path, f"{path}.given-up")
 
 
 def _block_table(catalog: SqlCatalog, name: str) -> str:
@@ -163,120 +151,6 @@ def _rows_by_table(catalog: SqlCatalog) -> dict[str, CatalogRow]:
     return {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
 
 
-def _versions_after_repair(
-    catalog: SqlCatalog, repairs: list[Repair], rows: dict[str, CatalogRow]
-) -> dict[str, TableMetadata]:
-    """Return the version that each table of rows or of evidence will have."""
-    by_table = {one.table: one for one in repairs}
-    versions = {}
-    for name in (*ROW_TABLES, *EVIDENCE_TABLES):
-        if name in by_table:
-            versions[name] = _read_version(catalog, by_table[name])
-        elif name in rows:
-            # In a moved folder, the file is not yet where the catalog says.
-            with suppress(*DAMAGE):
-                versions[name] = catalog.load_table((NAMESPACE, name)).metadata
-    return versions
-
-
-def _notice_older_folder(repair: Repair, versions: dict[str, TableMetadata]) -> Repair:
-    """Give up a table's later commits if another table relies on them. A lost catalog cannot show that."""
-    version = versions.get(repair.table)
-    if repair.given_up or version is None:
-        return repair
-    if any(is_ahead_of(other, repair.table, version) for other in versions.values()):
-        return replace(repair, given_up=f"{repair.version.number + 1:05d}-unknown.metadata.json")
-    return repair
-
-
-def _plan_repair(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:
-    location = table_location(settings.warehouse, name)
-    named = row.metadata_location if row else None
-    versions = stored_versions(location, settings.properties)
-    if not versions:
-        return None
-    # Among versions with the same number, prefer the one in the catalog, whose commit won.
-    versions.sort(key=lambda one: (-one.number, not _is_same_file(one.location, named)))
-    io = load_file_io(dict(settings.properties), location)
-    # A lost data file is no reason to leave the catalog's version, because it can be set aside.
-    if _is_same_file(versions[0].location, named) and _has_all_files(io, versions[0], None):
-        return None
-    sizes = stored_files(location, settings.properties)
-    for index, version in enumerate(versions):
-        if _is_same_file(version.location, named) and _has_all_files(io, version, None):
-            return None
-        if _has_all_files(io, version, sizes):
-            same_number = [one for one in versions[index + 1 :] if one.number == version.number]
-            competing = next((one for one in same_number if _has_all_files(io, one, sizes)), None)
-            return Repair(name, named, version, competing, _given_up_file(io, name, named, versions[: index + 1]))
-    raise StorageError(
-        f"expected a version of table {name} with all its files in {location}, but each of the {len(versions)} there "
-        "lacks some; if the platform is running, try again, and otherwise restore a backup"
-    )
-
-
-def _given_up_file(io: FileIO, name: str, named: str | None, versions: list[Version]) -> str | None:
-    """Return the name of a version whose commits are lost for good if the last of ``versions`` becomes current."""
-    if name not in (*ROW_TABLES, *EVIDENCE_TABLES):
-        return None
-    *skipped, chosen = versions
-    is_named_skipped = any(_is_same_file(one.location, named) for one in skipped)
-    if named is not None and not is_named_skipped and version_number(named) >= chosen.number:
-        # The table's folder is older than the catalog, as after it alone was copied from a backup.
-        return _file_name(named)
-    for version in skipped:
-        if version.written_ns < chosen.written_ns and not _is_same_file(version.location, named):
-            # The table has gone back from this version before, and has had commits since.
-            continue
-        with suppress(*DAMAGE):
-            snapshot = read_metadata(io.new_input(version.location)).current_snapshot()
-            if name in ROW_TABLES and not changes_rows_outside_log(snapshot):
-                continue
-        return _file_name(version.location)
-    return None
-
-
-def _is_same_file(location: str, named: str | None) -> bool:
-    """Compare two locations by their random file names, because in a moved folder the catalog has the old path."""
-    return named is not None and _file_name(location) == _file_name(named)
-
-
-def _file_name(location: str) -> str:
-    return location.rpartition("/")[2]
-
-
-def _has_all_files(io: FileIO, version: Version, sizes: dict[str, int] | None) -> bool:
-    """Return whether a version's metadata are whole, and, unless ``sizes`` is None, its data files have their sizes."""
-    try:
-        metadata = read_metadata(io.new_input(version.location))
-        return all(sizes is None or sizes.get(path) == size for path, size in _data_files(io, version, metadata))
-    except (*DAMAGE, DamagedTableError):
-        return False
-
-
-def _data_files(io: FileIO, version: Version, metadata: TableMetadata) -> Iterator[tuple[str, int]]:
-    """Yield the plain path and the size of each data file, and raise at a damaged manifest."""
-    snapshot = metadata.current_snapshot()
-    if is_local(version.location):
-        folder = Path(plain_path(version.location)).parents[1]
-        files = snapshot_files_with_sizes(metadata, newest_only=False, folder=folder)
-        yield from ((str(file), size) for file, size in files if size is not None)
-    elif snapshot is not None:
-        for manifest in checked_manifests(snapshot, io):
-            for entry in checked_entries(manifest, io):
-                yield plain_path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
-
-
 def _apply_repair(catalog: SqlCatalog, repair: Repair, row: CatalogRow) -> bool:
     """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
-    return point_to(catalog, row, _recorded_location(catalog, repair))
-
-
-def _recorded_location(catalog: SqlCatalog, repair: Repair, file_name: str | None = None) -> str:
-    """Return where a metadata file lies by the table's own record. If the folder was moved, `relay up` relocates it."""
-    return f"{_read_version(catalog, repair).location}/metadata/{file_name or _file_name(repair.version.location)}"
-
-
-def _read_version(catalog: SqlCatalog, repair: Repair) -> TableMetadata:
-    location = repair.version.location
-    return read_metadata(load_file_io(catalog.properties, location).new_input(location))
+    return point_to(catalog, row, recorded_location(catalog, repair))

@@ -19,7 +19,7 @@ from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, subtract_all, union
 from relay.tables.filters import claimed_spans_filter, coverage_kind_filter
 from relay.tables.iceberg.checked_scans import CheckedScan
-from relay.tables.iceberg.commit_order import is_ahead_of
+from relay.tables.iceberg.commit_order import CommitId, is_ahead_of, newest_commit
 from relay.tables.iceberg.metadata_files import DAMAGE
 from relay.tables.offsets import has_offsets
 from relay.tables.rows.deleted import KIND_OF_TABLE
@@ -32,7 +32,7 @@ __all__ = [
     "Claims",
     "changes_rows_outside_log",
     "claims_after",
-    "evidence_numbers",
+    "evidence_commits",
     "has_removals_after",
     "is_behind_evidence",
     "tables_with_removals",
@@ -69,10 +69,10 @@ def claims_after(catalog: Catalog, name: str, after_ms: int) -> Claims:
     return {key: union(ranges) for key, ranges in found.items() if ranges}
 
 
-def evidence_numbers(catalog: Catalog, name: str) -> dict[str, int]:
-    """Return the current sequence number of each table that makes claims about table ``name``."""
+def evidence_commits(catalog: Catalog, name: str) -> dict[str, CommitId]:
+    """Return the newest commit of each table that makes claims about table ``name``."""
     evidence = _filters(name) if name in ROW_TABLES else ()
-    return {one: catalog.load_table((NAMESPACE, one)).metadata.last_sequence_number for one in evidence}
+    return {one: newest_commit(catalog.load_table((NAMESPACE, one)).metadata) for one in evidence}
 
 
 def is_behind_evidence(catalog: Catalog, name: str, version: TableMetadata) -> bool:

@@ -27,8 +27,8 @@ from relay.tables.filters import (
     union,
 )
 from relay.tables.iceberg.checked_scans import CheckedScan
-from relay.tables.iceberg.claims import EVIDENCE_TABLES, ROW_TABLES, evidence_numbers
-from relay.tables.iceberg.commit_order import follows_properties
+from relay.tables.iceberg.claims import EVIDENCE_TABLES, ROW_TABLES, evidence_commits
+from relay.tables.iceberg.commit_order import CommitId, follows_properties, newest_commit
 from relay.tables.schema import SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, conform_to_schema
 from relay.tables.store.table_version import TableVersion
 
@@ -85,8 +85,8 @@ class BulkWriter:
     def __init__(self, settings: TableSettings) -> None:
         self.settings = settings
         self._catalog = open_catalog(settings)
-        self._unfollowed: dict[str, int] = {}
-        """By table, the sequence number of the rows that no commit of evidence has followed yet."""
+        self._unfollowed: dict[str, CommitId] = {}
+        """By table, the commit of rows that the next commit of evidence relies on."""
         with storage_errors("creating the tables"):
             ensure_tables(self._catalog)
 
@@ -125,14 +125,19 @@ class BulkWriter:
 
         return commit(self._catalog, view.name, attempt)
 
+    def rely_on(self, view: SeriesView) -> None:
+        """Make the next commit of evidence rely on the rows of a view, which an interrupted import may have stored."""
+        self._unfollowed[view.name] = newest_commit(view.metadata)
+
     def follow_rows(self) -> None:
         """Name the committed rows in ``spans`` if they had no evidence, so that they are never rolled back unasked."""
+
+        def attempt(table: Table) -> None:
+            if follows_properties(table.metadata, self._unfollowed):
+                self._commit_in_order(table, SPANS_TABLE, FileChange([], []), {}, removes=False)
+
         if self._unfollowed:
-            commit(
-                self._catalog,
-                SPANS_TABLE,
-                lambda table: self._commit_in_order(table, SPANS_TABLE, FileChange([], []), {}, removes=False),
-            )
+            commit(self._catalog, SPANS_TABLE, attempt)
 
     def _commit_in_order(
         self, table: Table, name: str, change: FileChange, properties: dict[str, str], *, removes: bool
@@ -141,11 +146,10 @@ class BulkWriter:
             change.commit(table, {}, properties=properties | follows_properties(table.metadata, self._unfollowed))
             self._unfollowed = {}
             return
-        followed = evidence_numbers(self._catalog, name) if removes else {}
-        number = table.metadata.next_sequence_number()
+        followed = evidence_commits(self._catalog, name) if removes else {}
         change.commit(table, {}, properties=properties | follows_properties(table.metadata, followed))
         if name in ROW_TABLES:
-            self._unfollowed[name] = number
+            self._unfollowed[name] = newest_commit(table.metadata)
 
 
 def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) -> bool:

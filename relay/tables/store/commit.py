@@ -84,7 +84,9 @@ def commit_bulk(
 
     try:
         with _ignore_stop_signals(), commit_spans_around(spans_table(pending.spans), commit_spans):
-            if pending.files:
+            if not pending.files:
+                writer.rely_on(series)
+            else:
                 if pending.replaced:
                     _withdraw_spans(writer, series, union(file_ranges))
                 _commit_rows(writer, series, pending, read, file_names)

@@ -21,7 +21,7 @@ from relay.tables.commits.priority_lock import hold_priority_lock
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
 from relay.tables.commits.windows import ManifestWindow, matching_windows
-from relay.tables.iceberg.claims import evidence_numbers
+from relay.tables.iceberg.claims import evidence_commits
 from relay.tables.iceberg.commit_order import follows_properties
 from relay.tables.schema import COVERAGE_TABLE, SERIES_TABLES, SPANS_TABLE
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY
@@ -163,7 +163,7 @@ class TableRewriter:
         def attempt(table: Table) -> bool:
             with contextlib.suppress(FilesGoneError):
                 if is_due(table):
-                    follows = follows_properties(table.metadata, evidence_numbers(self._catalog, name) if old else {})
+                    follows = follows_properties(table.metadata, evidence_commits(self._catalog, name) if old else {})
                     change.commit(table, {}, properties=marked | follows, unset=unset)
                     return True
             change.discard(table)

@@ -3,7 +3,7 @@
 import os
 import re
 import shutil
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from relay.tables.iceberg.files import plain_path
 from relay.tables.iceberg.recovery import catalog_rows, point_to
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
+from relay.tables.settings import folder_table_settings
 from relay.tables.writer import open_writable_tables
 from spark_jobs.imports.cli import command
 from spark_jobs.upkeep.storage_commands import rebuild
@@ -64,6 +65,27 @@ def truncate(path):
 def lose_catalog(ours):
     for path in ours.folder.glob("catalog.db*"):
         path.unlink()
+
+
+class KilledError(BaseException):
+    pass
+
+
+@contextmanager
+def killed_at(statement, *, after=0):
+    """End the block at a statement to the catalog, once some of its kind have run."""
+    seen = count()
+
+    def die(_connection, _cursor, text, *_):
+        if text.startswith(statement) and next(seen) == after:
+            raise KilledError
+
+    event.listen(Engine, "before_cursor_execute", die)
+    try:
+        with pytest.raises(KilledError):
+            yield
+    finally:
+        event.remove(Engine, "before_cursor_execute", die)
 
 
 def rebuilt(ours):
@@ -178,11 +200,72 @@ def test_spans_that_alone_are_restored_claim_no_rows_that_were_removed_long_ago(
     assert "warning" not in rebuilt(ours)
 
 
+def test_a_table_that_is_restored_with_the_catalog_loses_the_evidence_of_later_imports(ours, tmp_path):
+    load_trades(ours, "first.csv", FIRST)
+    back_up(ours.data, tmp_path / "backup")
+    load_trades(ours, "second.csv", SECOND)
+    restore_alone(ours, tmp_path / "backup", "ticks")
+    lose_catalog(ours)
+    shutil.copy(tmp_path / "backup" / "lake" / "catalog.db", ours.folder)
+    assert "warning: ticks has lost its commits" in rebuilt(ours)
+    assert not is_complete(ours, seconds(620, 621))
+
+
+def test_a_lost_catalog_does_not_get_the_version_of_an_import_that_was_killed(ours):
+    load_trades(ours, "first.csv", FIRST)
+    with killed_at("UPDATE iceberg_tables"):
+        load_trades(ours, "killed.csv", range(900, 910))
+    load_trades(ours, "second.csv", SECOND)
+    lose_catalog(ours)
+    assert "has lost" not in rebuilt(ours)
+    assert trade_count(ours) == len(FIRST) + len(SECOND)
+    assert is_complete(ours, seconds(601, 659))
+
+
+def test_a_repeated_import_relies_on_the_rows_of_its_killed_first_run(ours, tmp_path):
+    load_trades(ours, "first.csv", FIRST)
+    back_up(ours.data, tmp_path / "backup")
+    with killed_at("UPDATE iceberg_tables", after=1):
+        load_trades(ours, "second.csv", SECOND)
+    assert trade_count(ours) == len(FIRST) + len(SECOND)
+    load_trades(ours, "second.csv", SECOND)
+    restore_alone(ours, tmp_path / "backup", "ticks")
+    lose_catalog(ours)
+    assert "warning: ticks has lost its commits" in rebuilt(ours)
+    assert not is_complete(ours, seconds(620, 621))
+
+
+def test_a_table_without_metadata_is_refused_until_its_folder_is_given_up(ours):
+    load_trades(ours, "first.csv", FIRST)
+    folder = ours.folder / "warehouse" / "market" / "ticks"
+    shutil.rmtree(folder / "metadata")
+    lose_catalog(ours)
+    with pytest.raises(StorageError, match="move that folder away"):
+        rebuilding.rebuild_catalog(ours.settings)
+    shutil.rmtree(folder)
+    assert "warning: ticks has lost its commits" in rebuilt(ours)
+    assert not is_complete(ours, seconds(20, 21))
+    assert rebuilt(ours) == "the catalog is current\n"
+
+
+def test_a_damaged_copy_is_not_taken_back_in_the_folder_of_its_original(ours, tmp_path):
+    load_trades(ours, "first.csv", FIRST)
+    load_trades(ours, "second.csv", SECOND)
+    copy = shutil.copytree(ours.folder, tmp_path / "copy")
+    truncate(copy / head_file(ours, "ticks", "metadata").relative_to(ours.folder))
+    before = set((ours.folder / "warehouse").rglob("*"))
+    with pytest.raises(StorageError, match="only where it was written"):
+        rebuilding.rebuild_catalog(folder_table_settings(copy))
+    assert set((ours.folder / "warehouse").rglob("*")) == before
+
+
 def test_a_version_that_was_given_up_raises_no_second_alarm(ours):
     load_trades(ours, "first.csv", FIRST)
     load_trades(ours, "second.csv", SECOND)
     truncate(head_file(ours, "ticks", "metadata"))
     rebuilt(ours)
+    lose_catalog(ours)
+    assert "warning" not in rebuilt(ours)
     load_trades(ours, "second.csv", SECOND)
     lose_catalog(ours)
     assert "warning" not in rebuilt(ours)
@@ -215,18 +298,8 @@ def test_a_table_that_the_catalog_has_lost_stays_in_the_backup(ours, tmp_path):
 def test_a_rebuild_that_fails_while_it_adds_tables_adds_none(ours):
     load_trades(ours, "first.csv", FIRST)
     lose_catalog(ours)
-    inserts = count()
-
-    def die_at_a_late_insert(_connection, _cursor, statement, *_):
-        if statement.startswith("INSERT INTO iceberg_tables") and next(inserts) == 12:
-            raise KilledError
-
-    event.listen(Engine, "before_cursor_execute", die_at_a_late_insert)
-    try:
-        with pytest.raises(KilledError):
-            rebuilding.rebuild_catalog(ours.settings)
-    finally:
-        event.remove(Engine, "before_cursor_execute", die_at_a_late_insert)
+    with killed_at("INSERT INTO iceberg_tables", after=12):
+        rebuilding.rebuild_catalog(ours.settings)
     assert catalog_rows(open_catalog(ours.settings)) == []
 
 
@@ -256,10 +329,6 @@ def test_a_lost_catalog_alone_withdraws_nothing(ours):
     assert is_complete(ours, seconds(1, 59))
     assert is_complete(ours, seconds(1, 179), "quote")
     assert span(0, 10) in open_tables(ours.settings).coverage(BTC, 60, within=EVERYTHING)
-
-
-class KilledError(BaseException):
-    pass
 
 
 @pytest.mark.parametrize("is_catalog_lost", [False, True])
