@@ -82,17 +82,19 @@ def commit_bulk(
         view = writer.view(SPANS_TABLE, series.ticker)
         writer.commit(view, view.write(spans))
 
+    has_rows = bool(pending.files)
+    if not has_rows:
+        writer.rely_on(series)
     try:
         with _ignore_stop_signals(), commit_spans_around(spans_table(pending.spans), commit_spans):
-            if not pending.files:
-                writer.rely_on(series)
-            else:
+            if has_rows:
                 if pending.replaced:
                     _withdraw_spans(writer, series, union(file_ranges))
                 _commit_rows(writer, series, pending, read, file_names)
             if series.period_seconds and pending.covered:
                 _commit_coverage(writer, reader, series, pending.covered, now_ns)
-        writer.follow_rows()
+        if has_rows:
+            writer.follow_rows()
     except _WriteConflictError:
         return False
     finally:
