@@ -13,7 +13,14 @@ from pyiceberg.exceptions import NamespaceAlreadyExistsError
 
 from relay.errors import SettingsError
 from relay.model.ranges import union
-from relay.tables.backup.repair_plan import Repair, plan_repairs, recorded_location, versions_after_repair
+from relay.tables.backup.repair_plan import (
+    Repair,
+    plan_repairs,
+    recorded_location,
+    rows_by_table,
+    still_needed,
+    versions_after_repair,
+)
 from relay.tables.catalog import check_catalog_name, ensure_tables, open_sql_catalog, storage_errors
 from relay.tables.iceberg.claims import (
     EVIDENCE_TABLES,
@@ -24,7 +31,7 @@ from relay.tables.iceberg.claims import (
 )
 from relay.tables.iceberg.commit_order import is_ahead_of
 from relay.tables.iceberg.files import file_system
-from relay.tables.iceberg.recovery import add_tables, catalog_rows, point_to
+from relay.tables.iceberg.recovery import add_tables, point_to
 from relay.tables.iceberg.versions import (
     stored_tables,
     version_number,
@@ -53,7 +60,7 @@ def rebuild_catalog(
         names = stored_tables(settings.warehouse, settings.properties)
         if not names:
             raise SettingsError(f"expected tables in {settings.warehouse}, found none; check the setting warehouse")
-        rows = _rows_by_table(catalog)
+        rows = rows_by_table(catalog)
         repairs = plan_repairs(settings, catalog, names, rows)
         if dry_run:
             return repairs
@@ -61,6 +68,7 @@ def rebuild_catalog(
             # Wait for commits in progress, which write their file before they update the catalog. Such a commit would
             # mistake this repair for a conflict, and store its rows again.
             wait(catalog_timeout_s(settings.properties))
+            repairs = still_needed(catalog, repairs)
         with suppress(NamespaceAlreadyExistsError):
             catalog.create_namespace(NAMESPACE)
         # All lost tables are added at once, because a table that the catalog lacks reads as empty. One that will go
@@ -78,13 +86,13 @@ def rebuild_catalog(
 
 def _replace_removed_tables(settings: TableSettings, catalog: SqlCatalog) -> list[Repair]:
     """Create the tables anew whose folder is gone although others rely on them, and withdraw their evidence."""
-    rows = _rows_by_table(catalog)
+    rows = rows_by_table(catalog)
     versions = versions_after_repair(catalog, [], rows).values()
     absent = sorted(set(ROW_TABLES) - rows.keys())
     if not any(is_ahead_of(version, name, None) for version in versions for name in absent):
         return []
     ensure_tables(catalog, rolls_back=False)
-    repairs = plan_repairs(settings, catalog, absent, _rows_by_table(catalog))
+    repairs = plan_repairs(settings, catalog, absent, rows_by_table(catalog))
     return _go_back(settings, catalog, [one for one in repairs if one.given_up])
 
 
@@ -94,7 +102,7 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
         return []
     of_evidence = [one for one in repairs if one.table in EVIDENCE_TABLES]
     of_rows = {one.table: one for one in repairs if one.table in ROW_TABLES}
-    versions = versions_after_repair(catalog, repairs, _rows_by_table(catalog))
+    versions = versions_after_repair(catalog, repairs, rows_by_table(catalog))
     doubted = {name for name, one in of_rows.items() if one.is_resumed} | {
         name
         for name in versions.keys() & ROW_TABLES
@@ -102,7 +110,7 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
         if has_removals_after(name, versions[name], one.table, versions[one.table])
     }
     blocked = {name: _block_table(catalog, name) for name in sorted(doubted)}
-    rows = _rows_by_table(catalog)
+    rows = rows_by_table(catalog)
     # The evidence goes back first, because a withdrawal reads it.
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
     with closing(LostCommits(settings)) as lost:
@@ -137,7 +145,7 @@ def _block_table(catalog: SqlCatalog, name: str) -> str:
     If the process ends before the table's evidence is right, reads fail, and the next rebuild finishes the work.
     """
     while True:
-        row = _rows_by_table(catalog)[name]
+        row = rows_by_table(catalog)[name]
         location = str(row.metadata_location)
         if point_to(catalog, row, f"{location.rpartition('/')[0]}/{version_number(location):05d}{UNFINISHED}"):
             return location
@@ -145,10 +153,6 @@ def _block_table(catalog: SqlCatalog, name: str) -> str:
 
 def _merged(first: Claims, second: Claims) -> Claims:
     return {key: union([*first.get(key, ()), *second.get(key, ())]) for key in first | second}
-
-
-def _rows_by_table(catalog: SqlCatalog) -> dict[str, CatalogRow]:
-    return {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
 
 
 def _apply_repair(catalog: SqlCatalog, repair: Repair, row: CatalogRow) -> bool:

@@ -25,7 +25,7 @@ from relay.tables.iceberg.claims import (
 from relay.tables.iceberg.commit_order import is_ahead_of
 from relay.tables.iceberg.files import is_local, plain_path
 from relay.tables.iceberg.metadata_files import read_metadata
-from relay.tables.iceberg.recovery import DAMAGE, snapshot_files_with_sizes
+from relay.tables.iceberg.recovery import DAMAGE, catalog_rows, snapshot_files_with_sizes
 from relay.tables.iceberg.versions import (
     Version,
     stored_files,
@@ -33,9 +33,10 @@ from relay.tables.iceberg.versions import (
     table_location,
     version_number,
 )
+from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
 
-__all__ = ["Repair", "plan_repairs", "recorded_location", "versions_after_repair"]
+__all__ = ["Repair", "plan_repairs", "recorded_location", "rows_by_table", "still_needed", "versions_after_repair"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +69,8 @@ def plan_repairs(
     settings: TableSettings, catalog: SqlCatalog, names: list[str], rows: dict[str, CatalogRow]
 ) -> list[Repair]:
     """Return what the tables with these folders need. ``rows`` are the catalog's entries at one moment."""
-    repairs = {name: repair for name in names if (repair := _plan_repair(settings, name, rows.get(name)))}
+    planned = [repair for name in names if (repair := _plan_repair(settings, name, rows.get(name)))]
+    repairs = {one.table: one for one in still_needed(catalog, planned)}
     versions = versions_after_repair(catalog, list(repairs.values()), rows)
     for name, repair in repairs.items():
         if repair.competing_version is not None and _is_behind(name, versions):
@@ -81,7 +83,18 @@ def plan_repairs(
             repairs[name] = replace(repair, given_up=repair.given_up or unknown)
     if any(repair.given_up for repair in repairs.values()):
         _check_not_moved(settings, versions)
-    return [repairs[name] for name in sorted(repairs)]
+    return still_needed(catalog, [repairs[name] for name in sorted(repairs)])
+
+
+def still_needed(catalog: SqlCatalog, repairs: list[Repair]) -> list[Repair]:
+    """Leave out the tables whose entry a writer has moved. They only looked outdated, and their files may be gone."""
+    named = {name: row.metadata_location for name, row in rows_by_table(catalog).items()}
+    return [one for one in repairs if named.get(one.table) == one.was]
+
+
+def rows_by_table(catalog: SqlCatalog) -> dict[str, CatalogRow]:
+    """Return the catalog's entries of our tables at one moment."""
+    return {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
 
 
 def versions_after_repair(

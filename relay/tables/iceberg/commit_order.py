@@ -22,7 +22,8 @@ class CommitId(NamedTuple):
 
 def newest_commit(version: TableMetadata) -> CommitId:
     """Return the commit that made a version's current snapshot."""
-    return CommitId(version.last_sequence_number, version.current_snapshot_id or 0)
+    snapshot = version.current_snapshot()
+    return CommitId(0, 0) if snapshot is None else CommitId(snapshot.sequence_number or 0, snapshot.snapshot_id)
 
 
 def follows_key(name: str) -> str:

@@ -259,6 +259,20 @@ def test_a_damaged_copy_is_not_taken_back_in_the_folder_of_its_original(ours, tm
     assert set((ours.folder / "warehouse").rglob("*")) == before
 
 
+def test_a_rebuild_leaves_a_table_alone_that_commits_while_it_waits(ours):
+    load_trades(ours, "first.csv", FIRST)
+    with killed_at("UPDATE iceberg_tables"):
+        load_trades(ours, "in_progress.csv", SECOND)
+    [in_progress] = [one.version for one in rebuilding.rebuild_catalog(ours.settings, dry_run=True)]
+
+    def commit_and_expire(_):
+        load_trades(ours, "second.csv", SECOND)
+        Path(plain_path(in_progress.location)).unlink()
+
+    assert rebuilding.rebuild_catalog(ours.settings, wait=commit_and_expire) == []
+    assert trade_count(ours) == len(FIRST) + len(SECOND)
+
+
 def test_a_version_that_was_given_up_raises_no_second_alarm(ours):
     load_trades(ours, "first.csv", FIRST)
     load_trades(ours, "second.csv", SECOND)
