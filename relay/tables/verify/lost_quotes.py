@@ -2,7 +2,7 @@
 
 An update contradicts a quote if it gives the best price another amount, or has a better price. The quotes have then
 left out a change, unless a later quote precedes the update. Quotes that were silent while the book lost updates on a
-working connection count as lost too.
+working connection count as lost too, and so does the time of quotes that were held back with it.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.tables.rows.tickers import rows_by_ticker
+from relay.tables.verify.held_quotes import HeldQuoteFinder
 from relay.tables.verify.quote_tolerances import LASTING_NS, SKEW_NS, UPDATES_MIN
 from relay.tables.verify.votes import floats
 
@@ -95,6 +96,7 @@ class _Market:
     book_ends: Any
     book_number: int = -1
     gaps: deque[Range] = field(default_factory=lambda: deque(maxlen=_GAPS_MAX))
+    held: HeldQuoteFinder = field(default_factory=HeldQuoteFinder)
 
     def add_book_rows(self, rows: Any, is_update: Any, is_loss: Any) -> Any:
         """Return the first row and the last update of each run, with the one that was open."""
@@ -168,8 +170,9 @@ class LostQuoteFinder:
         market = self._markets.setdefault(ticker, _Market(quotes[:0], rows[:0], rows[:0].reshape(0, 2)))
         is_update = np.bincount(np.append(bids.update, asks.update), minlength=len(rows)) > 0
         runs = market.add_book_rows(rows, is_update, is_loss)
+        held = market.held.add(quotes, rows[is_update])
         quotes = np.concatenate([market.quotes, quotes])
-        silent = market.take_silent_gaps(quotes)
+        silent = [*market.take_silent_gaps(quotes), *held]
         key = "sequence" if facts_of(ticker).has_shared_sequences else "time_ns"
         is_dated = (quotes["time_ns"] != quotes["received_ns"]).any()
         if not len(quotes) or (key == "time_ns" and not is_dated) or not quotes[key].all():

@@ -125,6 +125,14 @@ def test_a_quote_that_was_lost_in_a_pause_is_missing_at_its_own_time(tmp_path):
     assert at(300) < missing.start_ns < at(305) < missing.end_ns <= at(321)
 
 
+@pytest.mark.parametrize("ticker", ["ABC/USDT.BINANCE", "ABC/USD.KRAKEN"])
+def test_quotes_without_a_timestamp_that_were_held_back_with_their_book_are_kept_and_missing(tmp_path, ticker):
+    lake = recorded(tmp_path, {ticker: lambda _: True}, pause=range(300, 346))
+    [missing] = lake.missing(ticker, "quote", RECORDED)
+    assert at(299) < missing.start_ns < at(301) < at(346) < missing.end_ns < at(352)
+    assert len(lake.rows(ticker, "quote")) == STEPS
+
+
 def checked(lake, ticker):
     [series] = lake.tables.inventory(ticker, kind="quote", with_grades=True)
     return intersect(RECORDED, series.grades.checked)

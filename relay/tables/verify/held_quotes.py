@@ -1,0 +1,70 @@
+"""Finds quotes without an exchange time that the exchange held back, by the delay of their market's book. No I/O.
+
+A feed measures the delay of such quotes with pings, and an exchange can answer those while its data waits.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range, union
+from relay.protocol.deadlines import SKEW_NS, STALE_NS
+
+__all__ = ["HeldQuoteFinder"]
+
+_SILENCE_NS = SECOND_NS
+"""Quotes that never paused for this long were on time, and only the book's own connection was late."""
+_KEPT_NS = MINUTE_NS
+"""How long a delay of the book waits for the quotes of its time, and they for it."""
+
+
+class HeldQuoteFinder:
+    """Takes one market's rows of consecutive times."""
+
+    def __init__(self) -> None:
+        self._received_ns = np.empty(0, np.int64)
+        self._delays: list[Range] = []
+        self._last_transit_ns: int | None = None
+
+    def add(self, quotes: Any, updates: Any) -> list[Range]:
+        """Return when the book's updates waited, if the quotes paused meanwhile and then arrived with them.
+
+        Args:
+            quotes, updates: records with ``time_ns`` and ``received_ns``, ascending.
+        """
+        undated_ns = quotes["received_ns"][quotes["time_ns"] == quotes["received_ns"]]
+        received_ns = np.concatenate([self._received_ns, undated_ns])
+        if not len(received_ns):
+            return []
+        delays = union([*self._delays, *self._delays_of(updates)])
+        held = [delay for delay in delays if _have_waited(received_ns, delay)]
+        since_ns = received_ns[-1] - _KEPT_NS
+        # The quote before that time stays too, because a silence begins at it.
+        self._received_ns = received_ns[max(0, received_ns.searchsorted(since_ns) - 1) :].copy()
+        self._delays = [delay for delay in delays if delay.end_ns > since_ns and delay not in held]
+        return [Range(delay.start_ns, delay.end_ns + SKEW_NS) for delay in held]
+
+    def _delays_of(self, updates: Any) -> list[Range]:
+        """Return from when until when updates waited that came late, by the clock of receipt."""
+        if not len(updates):
+            return []
+        transits_ns = updates["received_ns"] - updates["time_ns"]
+        shortest_ns = int(transits_ns.min())
+        # Older transits are forgotten, so that a step of the clock does not make all later updates late.
+        usual_ns = shortest_ns if self._last_transit_ns is None else min(shortest_ns, self._last_transit_ns)
+        self._last_transit_ns = shortest_ns
+        waits = RangeArray(updates["time_ns"] + usual_ns, updates["received_ns"])
+        return list(waits[transits_ns - usual_ns >= STALE_NS].united())
+
+
+def _have_waited(received_ns: Any, delay: Range) -> bool:
+    """Return whether quotes paused during a delay of the book, and one arrived at about its end."""
+    first, last = received_ns.searchsorted([delay.end_ns - SKEW_NS, delay.end_ns + SKEW_NS])
+    if first == last:
+        return False
+    during_ns = received_ns[received_ns.searchsorted(delay.start_ns) : first + 1]
+    return bool(np.diff(during_ns, prepend=delay.start_ns).max() >= _SILENCE_NS)
