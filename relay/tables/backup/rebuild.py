@@ -109,7 +109,8 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
         for one in of_evidence
         if has_removals_after(name, versions[name], one.table, versions[one.table])
     }
-    blocked = {name: _block_table(catalog, name) for name in sorted(doubted)}
+    readable = {name for name, one in of_rows.items() if one.was == one.version.location}
+    blocked = {name: _block_table(catalog, name) for name in sorted(doubted | readable)}
     rows = rows_by_table(catalog)
     # The evidence goes back first, because a withdrawal reads it.
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
@@ -124,7 +125,7 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
             point_to(catalog, rows[name], blocked[name])
             if done:
                 done[0] = replace(done[0], withdrawn=_merged(done[0].withdrawn, withdrawn))
-        for name in blocked:
+        for name in doubted:
             lost.forget_followed(name, EVIDENCE_TABLES)
     for repair in done:
         _rename_skipped_versions(settings, repair)

@@ -235,6 +235,19 @@ def test_a_repeated_import_relies_on_the_rows_of_its_killed_first_run(ours, tmp_
     assert not is_complete(ours, seconds(620, 621))
 
 
+def test_a_new_table_for_a_removed_folder_is_unreadable_until_its_evidence_is_withdrawn(ours):
+    load_trades(ours, "first.csv", FIRST)
+    shutil.rmtree(ours.folder / "warehouse" / "market" / "ticks")
+    lose_catalog(ours)
+    with killed_at("UPDATE iceberg_tables", after=1):
+        rebuilding.rebuild_catalog(ours.settings)
+    with pytest.raises(DamagedTableError):
+        trade_count(ours)
+    rebuilt(ours)
+    assert trade_count(ours) == 0
+    assert not is_complete(ours, seconds(20, 21))
+
+
 def test_a_table_without_metadata_is_refused_until_its_folder_is_given_up(ours):
     load_trades(ours, "first.csv", FIRST)
     folder = ours.folder / "warehouse" / "market" / "ticks"
