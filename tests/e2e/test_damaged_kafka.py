@@ -1,7 +1,5 @@
 """The manual's recovery from a damaged batch that Kafka's readers cannot pass (docs/operations.md)."""
 
-import os
-import signal
 import time
 from contextlib import closing
 
@@ -10,7 +8,7 @@ import pytest
 from relay.model.times import format_ns
 from relay_client import Quote, Tick
 from tests.support.platform import Platform
-from tests.support.processes import wait_until
+from tests.support.processes import suspend, wait_until
 from tests.support.servers.kafka import flip_batches
 
 pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
@@ -33,7 +31,7 @@ def test_kafkas_own_recovery_keeps_unread_quotes_and_the_cut_trades_are_fetched_
         log = platform.folder / "kafka" / "data"
         with platform.client() as client, client.subscribe([TICKER, f"{TICKER}|quote"], timeout=180) as items:
             wait_until(lambda: len(client.ticks(TICKER, last="1m")), what="stored trades", deadline_s=300, every_s=0.5)
-            os.killpg(platform.parts()["history"]["pid"], signal.SIGSTOP)
+            suspend(platform.parts()["history"]["pid"], with_group=True)
             segments = {path: path.stat().st_size for path in log.glob("market-tick-*/*.log")}
             while items.next(timeout=0) is not None:
                 pass

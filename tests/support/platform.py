@@ -28,7 +28,7 @@ from relay.tables import TableSettings
 from relay.tables.reader import LocalTableReader, open_tables
 from relay_client import Client, ClientSettings
 from tests.support.forked import run_forked
-from tests.support.processes import Process, free_port, wait_until
+from tests.support.processes import Process, free_port, suspend, wait_until
 
 __all__ = ["MINUTE_NS", "RELAY", "Platform"]
 
@@ -131,7 +131,7 @@ class Platform:
     def stopped(self, name: str) -> Iterator[None]:
         """Hold a part (SIGSTOP) for the length of a block."""
         group = self.parts()[name]["pid"]
-        os.killpg(group, signal.SIGSTOP)
+        suspend(group, with_group=True)
         try:
             yield
         finally:
@@ -141,7 +141,7 @@ class Platform:
     @contextlib.contextmanager
     def unsupervised(self) -> Iterator[None]:
         """Pause the supervisor, so that a killed part stays down for the length of a block."""
-        os.kill(self.process.pid, signal.SIGSTOP)
+        suspend(self.process.pid)
         try:
             yield
         finally:

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 import psutil
 
-__all__ = ["Process", "eventually", "free_port", "is_alive", "wait_until"]
+__all__ = ["Process", "eventually", "free_port", "is_alive", "suspend", "wait_until"]
 
 
 T = TypeVar("T")
@@ -83,6 +83,16 @@ def wait_until(
         # A costly condition, such as a read of the tables, must leave the cores to what it waits for.
         rest_s = min(10 * (time.process_time() - cpu_s), 0.5)
         time.sleep(max(every_s, rest_s))
+
+
+def suspend(pid: int, *, with_group: bool = False) -> None:
+    """Send SIGSTOP to a process, or to the group that it leads, and wait until the process has stopped.
+
+    One thread takes the signal and stops the others. On a busy machine they keep working until that thread gets a core.
+    """
+    (os.killpg if with_group else os.kill)(pid, signal.SIGSTOP)
+    process = psutil.Process(pid)
+    wait_until(lambda: process.status() == psutil.STATUS_STOPPED, what=f"process {pid} to stop", every_s=0.001)
 
 
 async def eventually(condition: Callable[[], T], *, what: str, deadline_s: float = 60.0) -> T:

@@ -12,7 +12,7 @@ from relay.errors import RetryableError
 from relay.protocol.v1 import request_pb2
 from relay_client import Client, RequestStatus
 from tests.support.client_world import BTC, GatewayWorld, minutes
-from tests.support.processes import wait_until
+from tests.support.processes import suspend, wait_until
 
 QUICK = {"status_query_ms": 300, "reply_timeout_ms": 300}
 
@@ -156,7 +156,7 @@ def test_silence_is_noticed_though_no_connection_broke_case_98(tmp_path):
         world.until_ready()
         with world.client(heartbeat_timeout_ms=1_500, **QUICK) as client:
             assert len(ten_minutes(client)) == 10
-            os.kill(world.gateway.pid, signal.SIGSTOP)
+            suspend(world.gateway.pid)
             wait_until(lambda: client.counters().get("reconnected", 0) >= 1, what="the client to notice")
             os.kill(world.gateway.pid, signal.SIGCONT)
             assert len(ten_minutes(client, 10)) == 10

@@ -13,7 +13,6 @@ import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
-import psutil
 import pytest
 import zmq
 
@@ -24,7 +23,7 @@ from relay.protocol.v1 import market_pb2, request_pb2
 from relay.transport import BroadcastReader, Context, new_context, split_record
 from relay.transport.sinks import PublisherSink
 from tests.support.accelerator import accelerator
-from tests.support.processes import free_port, wait_until
+from tests.support.processes import free_port, suspend, wait_until
 from tests.support.servers.gateway import Gateway
 
 ra = accelerator()
@@ -173,7 +172,7 @@ def test_what_may_not_pass_the_socket_may_not_pass_the_ring_either(gateway: Gate
 def test_what_a_full_ring_cannot_take_waits_in_order_up_to_the_limit(context, gateway, queue_max) -> None:
     ingestor, reader = Ingestor(context, gateway, queue_max=queue_max), subscriber(gateway)
     wait_until(ingestor.has_ring, what="the ring to be read")
-    os.kill(gateway.process.pid, signal.SIGSTOP)
+    suspend(gateway.process.pid)
     ingestor.send(4_000, ticker="x" * 1_000)
     kept = min(4_000, ingestor.by_ring() + queue_max)
     assert 0 < ingestor.by_ring() < 3_900
@@ -313,12 +312,10 @@ def test_a_relay_that_cannot_look_into_its_folder_goes_on(context: Context, tmp_
             folder.chmod(0o755)
         elif trouble == "a file":
             # The gateway makes a missing folder again, and could do so between these two steps.
-            process = psutil.Process(gateway.process.pid)
-            process.suspend()
-            wait_until(lambda: process.status() == psutil.STATUS_STOPPED, what="the gateway to be paused")
+            suspend(gateway.process.pid)
             folder.rename(tmp_path / "elsewhere")
             folder.write_text("no folder")
-            process.resume()
+            os.kill(gateway.process.pid, signal.SIGCONT)
         else:
             used = len(list(Path(f"/proc/{gateway.process.pid}/fd").iterdir()))
             resource.prlimit(gateway.process.pid, resource.RLIMIT_NOFILE, (used + 3, used + 3))

@@ -22,7 +22,7 @@ from relay_client.engine.control.route import LAPS_MAX
 from tests.support.accelerator import accelerator
 from tests.support.client_world import BTC, GatewayWorld
 from tests.support.feeds.live_world import BTC_TICK, LiveWorld, gap
-from tests.support.processes import wait_until
+from tests.support.processes import suspend, wait_until
 from tests.support.stored.local_client import LocalClient
 
 ra = accelerator()
@@ -98,7 +98,7 @@ def test_what_overtook_a_client_is_repaired_and_after_some_times_it_goes_back_to
         wait_until(client.ticks, what="the first tick")
         sent = 1
         for lap in range(1, LAPS_MAX + 1):
-            os.kill(client.pid, signal.SIGSTOP)
+            suspend(client.pid)
             live.trade(range(sent + 1, sent + 101))
             sent += 100
             live.publish(*[bulky] * BULKY_COUNT, is_logged=False)

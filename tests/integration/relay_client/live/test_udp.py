@@ -13,7 +13,7 @@ from relay.protocol.v1 import market_pb2
 from tests.integration.relay_client.live.test_shared_memory import WITH_TICKS, Witness
 from tests.support.client_world import BTC, ready_world
 from tests.support.feeds.live_world import gap
-from tests.support.processes import free_port, wait_until
+from tests.support.processes import free_port, suspend, wait_until
 from tests.support.stored.local_client import LocalClient
 
 
@@ -35,7 +35,7 @@ def test_what_no_nak_can_repair_is_replayed_from_the_log(world, live, tmp_path, 
         witness.until_there(live)
         live.trade([1])
         wait_until(client.ticks, what="the first tick")
-        os.kill(client.pid, signal.SIGSTOP)
+        suspend(client.pid)
         for number in range(2, 42):
             live.trade([number])
             live.publish(bulky, is_logged=False)

@@ -12,7 +12,7 @@ import pytest
 from relay.errors import RetryableError
 from relay.tables import TableSettings
 from relay.tables.catalog import ensure_tables, open_catalog, open_table, storage_errors
-from tests.support.processes import wait_until
+from tests.support.processes import suspend, wait_until
 from tests.support.servers.postgres import running_postgres
 
 
@@ -33,7 +33,7 @@ def test_postgres_connections_that_hang_or_were_cut_are_replaced(tmp_path):
         ensure_tables(catalog)
         with catalog.engine.connect() as connection:
             backend = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar()
-            os.kill(backend, signal.SIGSTOP)
+            suspend(backend)
             try:
                 with pytest.raises(RetryableError), storage_errors("reading"):
                     connection.exec_driver_sql("SELECT 1")
