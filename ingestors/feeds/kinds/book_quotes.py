@@ -38,7 +38,8 @@ class BookQuoteFeed(MessageFeed):
         quiet_ns: int,
         lane: Lane | None = None,
     ) -> None:
-        super().__init__(listing, MessageEngine(InOrder, quiet_ns=quiet_ns), records, shared, resubscribe, lane=lane)
+        engine = MessageEngine(InOrder, quiet_ns=quiet_ns, attempt=records.attempt)
+        super().__init__(listing, engine, records, shared, resubscribe, lane=lane)
         self._journal = BookJournal(records.ticker, store=lambda _: None)
         self._driver = BookDriver(
             listing, self._journal, sync, shared, resubscribe, self._wake, lane_closed=self.gate.closed

@@ -81,7 +81,9 @@ class FeedBuilder:
                 )
                 parts = self._trade_feed_arguments(listing, records, requested_resume_position(asked), rules)
                 return TradeFeed(filler=ordering.filler, settling_ns=market.settling_ns, lane=lane, **parts)
-        engine = MessageEngine(ordering, quiet_ns=quiet_ns, sends_changes_only=market.sends_changes_only)
+        engine = MessageEngine(
+            ordering, quiet_ns=quiet_ns, sends_changes_only=market.sends_changes_only, attempt=records.attempt
+        )
         if isinstance(ordering, SteadyState):
             return StateFeed(listing, engine, records, shared, resubscribe, state=ordering)
         return MessageFeed(listing, engine, records, shared, resubscribe, lane=lane, lease_end_ns=lease_end_ns)

@@ -59,20 +59,26 @@ class MessageEngine:
 
     Args:
         sends_changes_only: the exchange answers a subscription with no present state.
+        attempt: the job's attempt number.
 
     Attributes:
         present: the subscription's newest message, whether it was published or not.
     """
 
     def __init__(
-        self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int, sends_changes_only: bool = False
+        self,
+        make_sequencer: Callable[[], Sequencer],
+        *,
+        quiet_ns: int,
+        sends_changes_only: bool = False,
+        attempt: int = 0,
     ) -> None:
         self._sends_changes_only = sends_changes_only
         self._margin_ns = quiet_ns
         self._quiet = QuietTimeTracker()
         self.order = MessageOrder(make_sequencer)
         self.joiner = MessageJoiner(self.order)
-        self.numbering = Numbering(self.order, self._quiet)
+        self.numbering = Numbering(self.order, self._quiet, attempt)
         self.staleness = StateStaleness()
         self._phase = FeedPhase.CONNECTING
         self._message_counter = 0

@@ -1,6 +1,6 @@
 """The third stage of a feed of messages: numbers them, and decides which are stored.
 
-A run of numbers starts at the wall clock in microseconds and counts up by one. Every interruption starts a new run. So
+A run of numbers starts near the wall clock in microseconds and counts up by one. Each interruption starts a new run. So
 consecutive numbers show that all which one subscription delivered is stored, and that time has the grade "received". A
 message that is not stored leaves a hole in the numbers, so the time around it is missing.
 """
@@ -17,6 +17,10 @@ __all__ = ["Numbering"]
 
 _REPEATED_NS = 10 * STEP_NS
 """How far a new subscription's first states may reach back into the last run."""
+_ATTEMPT_SPACING = 20_000
+_SPACED_ATTEMPTS = 8
+"""Two attempts that overlap can start their runs on the same message. Each starts this far from the others, because the
+sink would take different messages with the same number for repeats."""
 
 
 class Numbering:
@@ -30,9 +34,10 @@ class Numbering:
         breaks: how often a run was interrupted, also where no other has begun yet.
     """
 
-    def __init__(self, order: MessageOrder, quiet: QuietTimeTracker) -> None:
+    def __init__(self, order: MessageOrder, quiet: QuietTimeTracker, attempt: int = 0) -> None:
         self._order = order
         self._quiet = quiet
+        self._offset = attempt % _SPACED_ATTEMPTS * _ATTEMPT_SPACING
         self._rows: list[Any] = []
         self._suspects: list[Any] = []
         self._late: list[Any] = []
@@ -140,7 +145,7 @@ class Numbering:
         return time_ns < self.newest_ns - STEP_NS
 
     def _first_number(self, wall_ns: int) -> int:
-        return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000)
+        return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000 + self._offset)
 
     def _queue_for_storage(self, message: Any) -> None:
         self._rows.append(message)

@@ -23,6 +23,16 @@ def test_latest_drops_older_messages_and_the_repeats_of_a_second_connection():
     assert ready[0].received_at == T0 + SECOND
 
 
+def test_attempts_that_start_on_the_same_message_share_no_number():
+    numbers = []
+    for attempt in range(6, 11):
+        engine = MessageEngine(Latest, quiet_ns=SECOND, attempt=attempt)
+        ready, _ = engine.on_messages([bid(second) for second in range(1_000)], T0 + attempt * 100_000)
+        numbers += [one.number for one in ready]
+    assert len(set(numbers)) == 5_000
+    assert T0 // 1_000 <= min(numbers) < max(numbers) < (T0 + SECOND // 5) // 1_000
+
+
 def test_the_old_first_state_of_a_new_connection_is_dropped_but_a_step_of_the_exchanges_clock_is_a_fault():
     def fault_of(*later):
         engine = MessageEngine(Latest, quiet_ns=SECOND)
