@@ -105,9 +105,13 @@ class DeliveryAudit:
 
     def _is_forced_out(self, delivery):
         """Its process was killed before the log had it, or neither the log nor the disk could take it."""
-        if delivery.process.is_dead and delivery.process.ran_ns - delivery.read_ns < _UNFLUSHED:
+        flushed_ns = delivery.read_ns + _UNFLUSHED
+        for start, end in delivery.process.pauses:
+            if delivery.read_ns <= start < flushed_ns:
+                flushed_ns += end - start
+        if delivery.process.is_dead and delivery.process.ran_ns < flushed_ns:
             return True
-        return any(start - _UNFLUSHED <= delivery.read_ns <= end for start, end in self._world.faults.without_room)
+        return any(start <= flushed_ns and delivery.read_ns <= end for start, end in self._world.faults.without_room)
 
 
 def _can_store(attempt, socket, ticker, content):

@@ -89,6 +89,8 @@ class Process(asyncio.AbstractEventLoop):
         self.is_dead = False
         self.ran_ns = 0
         self.tasks = {}
+        self.pauses = []
+        self._paused_ns = 0
         self._held = None
 
     @property
@@ -98,8 +100,11 @@ class Process(asyncio.AbstractEventLoop):
     def pause(self):
         if self._held is None:
             self._held = []
+            self._paused_ns = self.scheduler.now
 
     def resume(self):
+        if self.is_paused:
+            self.pauses.append((self._paused_ns, self.scheduler.now))
         held = self._held or []
         self._held = None
         for call in held:
