@@ -20,10 +20,11 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_INTEREST, QUOTE, TICK
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
+from relay.protocol.deadlines import STALE_NS
 from relay.tables.check_results import CheckResult, Difference
 from relay.tables.errors import unreadable_file_in_error
 from relay.tables.port import TableReader
-from relay.tables.read.exchange_clock import UNKNOWN
+from relay.tables.read.exchange_clock import UNKNOWN, is_undated
 from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
 from relay.tables.rows.digests import Digest, has_digest
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
@@ -231,11 +232,20 @@ class _DayCheck:
         [received_ns] = self._sources.clock.to_receipt(np.array([time_ns])).tolist()
         if received_ns == UNKNOWN:
             return False
+        if self._may_lack_late_quote(received_ns):
+            return True
         updates = self._reads.pages(BOOK, Range(time_ns, time_ns + 1), ("time_ns", "sequence"))
         sequence = max((one for page in updates for one in page["sequence"].drop_null().to_pylist()), default=None)
         names = ("time_ns", "received_ns", "sequence", *best)
         later = self._reads.pages(QUOTE, Range(received_ns, received_ns + LATE_NS_MAX), names)
         return has_matching_late_quote(best, sequence, later)
+
+    def _may_lack_late_quote(self, received_ns: int) -> bool:
+        """Return whether quotes without an exchange time become missing so soon that a late one may be among those."""
+        if not subtract(Range(received_ns, received_ns + STALE_NS), self._complete_quote_ranges):
+            return False
+        near = Range(max(0, received_ns - LATE_NS_MAX), received_ns + STALE_NS)
+        return any(is_undated(page).any() for page in self._reads.pages(QUOTE, near, ("time_ns", "received_ns")))
 
     def _compare_tops(self, tops: pa.Table, levels: BestLevelsCheck) -> None:
         """Compare best levels with quotes by sequence number if the channels share one, and otherwise by time."""
