@@ -20,7 +20,7 @@ class Delivery(NamedTuple):
     number: int
     read_ns: int
     process: object
-    is_clock_behind: bool
+    is_clock_wrong: bool
 
 
 def sequence_of(quote):
@@ -59,17 +59,20 @@ class DeliveryAudit:
         if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker, content):
             return
         number = content[2] if socket.kind == "tick" else content[0]
-        self._deliveries.append(Delivery(feed, number, now, socket.process, ingestor.host.offset < 0))
+        self._deliveries.append(Delivery(feed, number, now, socket.process, ingestor.host.offset != 0))
 
     def violations(self, until_ns):
         """Yield what is wrong with the messages up to a time, and forget those."""
         due = [one for one in self._deliveries if one.read_ns < until_ns]
         del self._deliveries[: len(due)]
         stored = {feed: self._stored(feed) for feed in {one.feed for one in due}}
+        without_book = _deltas_without_book(due, stored)
         for one in due:
             if one.number in stored[one.feed]:
                 self.checked += 1
-            elif not self._is_forced_out(one) and not self._is_misplaced(one):
+            elif (one.feed, one.number) in without_book:
+                continue
+            elif not (self._is_forced_out(one) or self._is_misplaced(one) or self._is_contradicted(one)):
                 yield f"kept: {one.feed} has dropped {one.number}, read at {(one.read_ns - START) / SECOND:.1f} s"
         for feed in sorted(stored):
             yield from self._unmarked(feed)
@@ -101,7 +104,16 @@ class DeliveryAudit:
 
     def _is_misplaced(self, delivery):
         """A wrong clock has put a quote without a time into a newer run's span, so the sink took it for a copy."""
-        return delivery.is_clock_behind and delivery.number in self._world.tables.undated_copies[delivery.feed]
+        return delivery.is_clock_wrong and delivery.number in self._world.tables.undated_copies[delivery.feed]
+
+    def _is_contradicted(self, delivery):
+        """A clock was set back just before a quote, and forward again before the next, so its time looked wrong."""
+        ticker, kind = split_feed(delivery.feed)
+        following = self._world.markets[ticker].books[delivery.number : delivery.number + 1]
+        return kind == "quote" and any(
+            start <= delivery.read_ns <= start + SECOND and all(one.time_ns >= end for one in following)
+            for start, end in self._world.faults.clocks_behind
+        )
 
     def _is_forced_out(self, delivery):
         """Its process was killed before the log had it, or neither the log nor the disk could take it."""
@@ -112,6 +124,17 @@ class DeliveryAudit:
         if delivery.process.is_dead and delivery.process.ran_ns < flushed_ns:
             return True
         return any(start <= flushed_ns and delivery.read_ns <= end for start, end in self._world.faults.without_room)
+
+
+def _deltas_without_book(deliveries, stored):
+    """A replacement connection's deltas wait for the old one, which may end without delivering those before them."""
+    deltas = {(one.feed, one.number) for one in deliveries if one.feed.endswith("|book")}
+    found = set()
+    for feed, number in sorted(deltas):
+        before = feed, number - 1
+        if number - 1 not in stored[feed] and (before not in deltas or before in found):
+            found.add((feed, number))
+    return found
 
 
 def _can_store(attempt, socket, ticker, content):
