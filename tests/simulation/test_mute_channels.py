@@ -50,6 +50,25 @@ def test_a_mute_channel_is_subscribed_again_and_its_time_is_not_complete(
         assert list(checks.progress(world, muted_ns + within_s * SECOND, world.scheduler.now - 15 * SECOND)) == []
 
 
+@pytest.mark.parametrize("ticker", ["BUSY/USDT.BINANCE", "BUSY/USDT.BYBIT"])
+@pytest.mark.parametrize("ending", ["connection", "process"])
+def test_a_mute_book_that_its_quotes_contradict_is_missing_although_it_ends_before_the_mute_is_confirmed(
+    ticker, ending
+):
+    with _recording(ticker, ["book", "quote"]) as world:
+        exchange = world.exchanges[ticker.rpartition(".")[2]]
+        (socket,) = (one for one in exchange.sockets if one.kind == "book")
+        socket.mute(ticker)
+        muted_ns = world.scheduler.now
+        world.scheduler.run(14 * SECOND)
+        assert ticker not in socket.tickers or ticker in socket.mute_books
+        (socket.drop if ending == "connection" else world.ingestors[0].kill)()
+        world.scheduler.run(30 * SECOND)
+        times = [book.time_ns for book in world.markets[ticker].books if 0 < book.time_ns - muted_ns < 14 * SECOND]
+        assert len(times) > 5
+        assert list(checks._stored_books(world, ticker, times)) == []
+
+
 def test_without_any_witness_a_long_silence_is_missing_although_the_channel_goes_on_by_itself():
     ticker = "BUSY/USDT.BINANCE"
     with _recording(ticker, ["quote"]) as world:

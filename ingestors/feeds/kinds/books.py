@@ -103,7 +103,8 @@ class BookFeed(WitnessedFeed):
             if self._driver.is_due:
                 self._wake()
             self._update_staleness(self._shared.monotonic_ns())
-            if wall_ns:
+            # The feed may end before a suspected mute is confirmed, and could then no longer withdraw the time.
+            if wall_ns and not self.is_overdue:
                 self._driver.engine.record_unchanged_time(wall_ns)
             self._follow_cut()
         super().on_alive(wall_ns, lag_ns=lag_ns)

@@ -11,7 +11,13 @@ __all__ = ["WitnessedFeed"]
 
 
 class WitnessedFeed(Feed):
-    """A feed whose best levels can be compared with a witness: the market's other channel, or REST."""
+    """A feed whose best levels can be compared with a witness: the market's other channel, or REST.
+
+    Attributes:
+        is_overdue: a witness has shown a change that the channel should have sent by now.
+    """
+
+    is_overdue = False
 
     @property
     @abstractmethod

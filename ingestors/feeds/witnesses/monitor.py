@@ -188,6 +188,7 @@ class MuteChannelMonitor:
             self._compare_with_other_feeds(one, now_ns)
             if one.watch.is_suspected_mute and one.watch.detect_mute(channel.passed_ns() - offset_ns, now_ns):
                 self._on_mute(one)
+        channel.feed.is_overdue = one.watch.is_overdue
         if one.needs_witness:
             self._report_silence(one, now_ns, offset_ns)
         if one.watch.is_mute and channel.feed.best is not None:
