@@ -267,6 +267,7 @@ class Faults:
         self._world.log.refused.add(topic)
         # Records that wait in a spill are refused too.
         spilling = [self._active[name] for name in ("missing_topic", "log_outage") if name in self._active]
+        spilling += [one.spilling_since_ns for one in self._world.ingestors if one.spill]
         self.without_room.append((min([self._world.scheduler.now, *spilling]), self._end))
         yield topic
         self._world.log.refused.remove(topic)

@@ -296,6 +296,8 @@ class _Spill:
         if len(self._entries) >= self._ingestor.spill_max and not is_kept:
             return False
         if not self._process.is_dead:
+            if not self._entries:
+                self._ingestor.spilling_since_ns = self._process.scheduler.now
             self._entries.append(entry)
         return True
 
@@ -337,6 +339,7 @@ class Ingestor:
         self.spill = deque()
         self.read_segments = ()
         self.spill_max = math.inf
+        self.spilling_since_ns = 0
         self._world = world
         self._epoch = 0
 
