@@ -8,7 +8,7 @@ from functools import partial
 
 from relay.errors import RelayError
 from relay.model.kinds.registry import TICK
-from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS, align_up_ns
 from relay.model.ranges import Range, intersect
 from relay.tables.check_results import CheckResult
 from relay.tables.port import StoredSeries, TableReader
@@ -95,7 +95,8 @@ class _WitnessFetcher:
         """Fetch the candles for the part of ``span`` that has stored trades, and the 24 h volume if it is recent."""
         for both in intersect(span, [trades.span]):
             try:
-                yield from self._fetch_candles(trades.ticker, both, 60)
+                if align_up_ns(both.start_ns, 60) < both.end_ns:
+                    yield from self._fetch_candles(trades.ticker, both, 60)
                 if both.end_ns > time.time_ns() - 2 * DAY_NS:
                     yield from self._fetch_day_volume(trades.ticker)
             except RelayError as error:

@@ -14,6 +14,7 @@ import pytest
 from relay.errors import PeerError, SettingsError
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
+from relay.model.times import format_ns
 from relay.observability import Counters
 from relay.observability.verdict_note import VerdictNote, read_note, write_note
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
@@ -241,6 +242,11 @@ def test_fetch_asks_for_the_candles_of_the_traded_time_and_goes_on_without_them(
     asked = {(one.ticker, one.period_seconds, one.start_time) for one in world.manager.submits}
     assert asked == {(SOUND, 60, START_NS + MINUTE)}
     assert (done.returncode, "EXCHANGE_ERROR" in done.stderr, "differs 0" in done.stdout) == (0, True, True)
+
+
+def test_fetch_needs_no_candles_for_trades_within_one_minute(world):
+    done = relay(world, "verify", SOUND, "--start=2020-01-01", f"--end={format_ns(START_NS + MINUTE // 2)}", "--fetch")
+    assert (done.returncode, "witnesses of" in done.stderr, "differs 0" in done.stdout) == (0, False, True)
 
 
 @pytest.mark.timeout(900)
