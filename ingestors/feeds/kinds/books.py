@@ -21,6 +21,7 @@ from ingestors.exchanges.definition import BookSync
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.books.joiner import BookJoiner, book_state_id
 from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.first_numbers import first_number
 from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import ConnectionAssigned, SocketEvent
 from ingestors.feeds.engine.witness import BestLevels
@@ -59,7 +60,7 @@ class BookFeed(WitnessedFeed):
             records.ticker,
             store=self._joiner.add,
             publish=self._publish,
-            first_number=lambda _: shared.wall_ns() // 1000,
+            first_number=lambda _: first_number(shared.wall_ns(), records.attempt),
             attempt=records.attempt,
             amount_unit=self._amount_unit(),
         )

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from ingestors.feeds.engine.first_numbers import first_number
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.quiet import QuietTimeTracker
 from relay.model.books.validity import STEP_NS
@@ -17,10 +18,6 @@ __all__ = ["Numbering"]
 
 _REPEATED_NS = 10 * STEP_NS
 """How far a new subscription's first states may reach back into the last run."""
-_ATTEMPT_SPACING = 20_000
-_SPACED_ATTEMPTS = 8
-"""Two attempts that overlap can start their runs on the same message. Each starts this far from the others, because the
-sink would take different messages with the same number for repeats."""
 
 
 class Numbering:
@@ -37,7 +34,7 @@ class Numbering:
     def __init__(self, order: MessageOrder, quiet: QuietTimeTracker, attempt: int = 0) -> None:
         self._order = order
         self._quiet = quiet
-        self._offset = attempt % _SPACED_ATTEMPTS * _ATTEMPT_SPACING
+        self._attempt = attempt
         self._rows: list[Any] = []
         self._suspects: list[Any] = []
         self._late: list[Any] = []
@@ -145,7 +142,7 @@ class Numbering:
         return time_ns < self.newest_ns - STEP_NS
 
     def _first_number(self, wall_ns: int) -> int:
-        return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000 + self._offset)
+        return max((self.last_number or 0) + 2, self._late_number + 2, first_number(wall_ns, self._attempt))
 
     def _queue_for_storage(self, message: Any) -> None:
         self._rows.append(message)
