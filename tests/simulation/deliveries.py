@@ -20,7 +20,7 @@ class Delivery(NamedTuple):
     number: int
     read_ns: int
     process: object
-    is_clock_wrong: bool
+    is_clock_behind: bool
 
 
 def sequence_of(quote):
@@ -59,7 +59,7 @@ class DeliveryAudit:
         if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker, content):
             return
         number = content[2] if socket.kind == "tick" else content[0]
-        self._deliveries.append(Delivery(feed, number, now, socket.process, ingestor.host.offset != 0))
+        self._deliveries.append(Delivery(feed, number, now, socket.process, ingestor.host.offset < 0))
 
     def violations(self, until_ns):
         """Yield what is wrong with the messages up to a time, and forget those."""
@@ -104,7 +104,7 @@ class DeliveryAudit:
 
     def _is_misplaced(self, delivery):
         """A wrong clock has put a quote without a time into a newer run's span, so the sink took it for a copy."""
-        return delivery.is_clock_wrong and delivery.number in self._world.tables.undated_copies[delivery.feed]
+        return delivery.is_clock_behind and delivery.number in self._world.tables.undated_copies[delivery.feed]
 
     def _is_contradicted(self, delivery):
         """A clock was set back just before a quote, and forward again before the next, so its time looked wrong."""

@@ -131,7 +131,7 @@ class _Side:
         self._kind = kind
         self._calls = 0
         self._contents: pa.Array | None = None
-        names = kind.storage.number, "time_ns", "received_ns"
+        names = kind.storage.number, "time_ns", "received_ns", "log_offset"
         self.keys = {name: rows[name].fill_null(0).to_numpy() for name in names}
         has_sequences = kind.has_state and "sequence" in rows.column_names
         self.keys["sequence"] = rows["sequence"].fill_null(0).to_numpy() if has_sequences else np.zeros(len(rows), int)
@@ -200,8 +200,8 @@ class _TickerRuns:
     def _may_lack(self, theirs: Any, run: slice) -> Any:
         """Return which rows of a run the rows of another may lack, although they span their time.
 
-        That is so where the other run has lost a row, and where a clock that was set back has given it an earlier
-        quote's time of receipt. Only rows that can be recognized by their content are returned.
+        That is so where the other run has lost a row, and where a step of the clock has given it an earlier quote's
+        time of receipt. Only rows that can be recognized by their content are returned.
         """
         times = self._times[run]
         may_lack = np.zeros(len(times), bool)
@@ -212,12 +212,17 @@ class _TickerRuns:
         if len(known):
             is_undated = times == self._received[run]
             # A run's numbers begin at its start time in microseconds.
-            is_earlier = (sequences[run] < known.min()) & (times // 1_000 < self._numbers[theirs[0]])
-            may_lack |= is_undated & (sequences[run] > 0) & is_earlier
+            is_earlier = (times // 1_000 < self._numbers[theirs[0]]) | self._is_logged_before(run, theirs)
+            may_lack |= is_undated & (sequences[run] > 0) & (sequences[run] < known.min()) & is_earlier
         if may_lack.any():
             keys = self._content_keys(np.flatnonzero(may_lack) + run.start)
             may_lack[may_lack] = keys.is_valid().to_numpy(zero_copy_only=False)
         return may_lack
+
+    def _is_logged_before(self, run: slice, theirs: Any) -> Any:
+        """Return which rows of a run a smaller micro-batch would have stored before any row of another."""
+        offsets = self._combined_column("log_offset")[self._firsts]
+        return (offsets[run] < offsets[theirs].min()) & ~self._is_stored[theirs].any()
 
     def _is_unmatchable(self, run: slice, *, from_ns: int) -> Any:
         """Return which states from a time on have neither an exchange time nor a sequence.

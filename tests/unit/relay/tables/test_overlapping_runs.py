@@ -210,3 +210,15 @@ def test_quotes_are_kept_although_a_clock_that_was_set_back_gives_later_ones_the
     sink = Sink("quote")
     sink.take(run_of("quote", times, 0, 10, is_dated=False), run_of("quote", times, 10, is_dated=False))
     assert sink.sequences() == list(range(24))
+
+
+@pytest.mark.parametrize("is_logged_first", [True, False])
+def test_earlier_quotes_inside_a_newer_runs_time_are_kept_only_if_the_log_has_them_first(is_logged_first):
+    """Otherwise they have come over the late connection of an ingestor that was replaced."""
+    times = [*every(S, 12), *(time_ns + 5 * S + S // 2 for time_ns in every(S, 12))]
+    parts = [run_of("quote", times, 0, 12, is_dated=False), run_of("quote", times, 12, is_dated=False)]
+    rows = pa.concat_tables(parts if is_logged_first else reversed(parts))
+    field = rows.schema.field("log_offset")
+    sink = Sink("quote")
+    sink.take(rows.set_column(rows.schema.get_field_index(field.name), field, pa.array(range(24), field.type)))
+    assert sink.sequences() == [*range(12 if is_logged_first else 6), *range(12, 24)]
