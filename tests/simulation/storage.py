@@ -103,6 +103,7 @@ class Tables(MemoryTables):
         listed, changed_ns: the markets by ticker, and when the status of each was last changed.
         rows, late: messages and late states by their number.
         undated_copies: the sequences of the quotes without a time that were dropped as another run's.
+        fetched_without_rows: the ranges that a fetch has called complete before any trade of their market was stored.
         conflicts: numbers that two different trades were given.
     """
 
@@ -113,6 +114,7 @@ class Tables(MemoryTables):
         self.rows = defaultdict(dict)
         self.late = defaultdict(dict)
         self.undated_copies = defaultdict(set)
+        self.fetched_without_rows = defaultdict(list)
         self.conflicts = []
         self.is_lagging = False
         self._times = defaultdict(list)
@@ -264,6 +266,9 @@ class Tables(MemoryTables):
         base = renumber_to_stored_series([message], _StoredTrades(self, message.ticker))
         refusal = ("REQUEST_CONFLICT", "of an earlier listing") if base is None else None
         if refusal is None:
+            if not self.rows[message.ticker]:
+                ranges = (Range(span["start_ns"], span["end_ns"]) for span in fetched_spans([message]))
+                self.fetched_without_rows[message.ticker] += ranges
             times = np.frombuffer(message.times, "<i8").tolist()
             amounts = np.frombuffer(message.amounts, "<i8").tolist()
             for number, (time_ns, amount) in enumerate(zip(times, amounts, strict=True), message.first_number):

@@ -12,6 +12,7 @@ from relay.model.books.confirmed import last_update_ns
 from relay.model.evidence import CHECKED_NUMBER, Run, Span, has_exchange_ids, joined
 from relay.model.exchanges import facts_of
 from relay.model.grades import BOOK_GRADES, Grade
+from relay.model.id_series import exchange_id
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.range_array import RangeArray
@@ -73,7 +74,7 @@ def _proved_trades(ticker: str, evidence: Evidence) -> list[Range]:
     has_ids = not has_local_numbers(ticker)
     fetched = (span for span in evidence.spans if span.source != FEED and not file_of(span.source))
     pages = RangeArray.of([_range_of(span) for span in fetched if has_ids or span.source == API])
-    before_first = [Range(0, run.first_ns) for run in runs if run.first in _FIRST_IDS]
+    before_first = [Range(0, run.first_ns) for run in runs if exchange_id(run.first) in _FIRST_IDS]
     return [*between, *pages.without(before_first)]
 
 

@@ -39,6 +39,12 @@ def test_a_fetch_proves_no_time_before_the_first_id_of_a_market(first_id, grade)
     assert graded(TICK, "A/B.BINANCE", [Run(first_id, 7, 9, 50)], [fetched])[0][::2] == (0, grade)
 
 
+def test_a_fetch_proves_no_time_before_the_first_id_of_a_relisted_market():
+    runs = [Run(1_037, 1_040, 20, 30), Run(10**16 + 1, 10**16 + 7, 60, 80)]
+    found = graded(TICK, "A/B.BINANCE", runs, [Span(0, 59, source="api")])
+    assert found[:3] == [(0, 21, "received"), (21, 30, "proved"), (30, 59, "received")]
+
+
 def test_a_better_grade_is_greater():
     assert sorted(map(Grade, ["proved", "missing", "checked", "received"])) == list(Grade)
     assert not Grade.RECEIVED >= "checked"
