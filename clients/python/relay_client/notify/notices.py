@@ -153,7 +153,7 @@ def _loss_text(fields: Mapping[str, object], place: str) -> str:
     if feeds != 1:
         text += f" In all, {feeds} feeds lack {fields.get('all_seconds', fields['total_seconds'])} s."
     if "cause" in fields:
-        text += f" Cause: {fields['cause'] or 'unknown; see the log of the ingestor'}."
+        text += f" Cause: {fields['cause'] or 'unknown; see the logs of the ingestor and of the jobs'}."
     if reason := fields.get("not_fetched"):
         text += f" Not fetched because: {reason}."
     return text
