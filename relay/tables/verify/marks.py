@@ -9,6 +9,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+import pyarrow as pa
+import pyarrow.compute as pc
 from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import And, BooleanExpression
 from pyiceberg.table import Table
@@ -29,7 +31,7 @@ from relay.tables.rows.imported import without_simulated
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import SPANS_COLUMNS, SPANS_TABLE
 
-__all__ = ["Finding", "has_marks", "store_findings", "withdraw_marks"]
+__all__ = ["Finding", "has_marks", "lost_ranges", "store_findings", "withdraw_marks"]
 
 _Series = tuple[str, str]
 _ORIGINS = {CHECKED_NUMBER: "checked", LOSS_NUMBER: "lost"}
@@ -92,6 +94,12 @@ def withdraw_marks(catalog: Catalog, since_ns: int, changed: Callable[[str, str]
 
     if has_marks(catalog, since_ns):
         _change_marks(catalog, since_ns, change)
+
+
+def lost_ranges(spans: pa.Table) -> list[Range]:
+    """Return the time that the checks have marked as lost among one series' spans."""
+    marks = spans.filter((pc.field("source") == str(SpanSource.CHECK)) & (pc.field("last_number") == LOSS_NUMBER))
+    return union(map(Range, marks["start_ns"].to_pylist(), marks["end_ns"].to_pylist()))
 
 
 def has_marks(catalog: Catalog, since_ns: int = 0) -> bool:

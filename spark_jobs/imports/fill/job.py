@@ -32,6 +32,7 @@ from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
 from relay.tables.store.pending import ADDED, IncompatibleRowsError, PendingWrite
 from relay.tables.store.spans import first_file_in_range
 from relay.tables.store.write import Policy, store
+from relay.tables.verify.marks import lost_ranges
 from spark_jobs.imports.fill.report import FillOutcome, FillReport
 from spark_jobs.imports.job import import_files
 from spark_jobs.imports.request import ImportRequest, file_name
@@ -76,7 +77,7 @@ def fill_from_files(
                     f"nothing proves that the files lack no {report.files[0].noun}, so that time stays missing; "
                     "if each has all from its first to its last, pass --complete"
                 )
-        with closing(_Filler(tables, is_dry_run=is_dry_run, holes=holes)) as filler:
+        with closing(_Filler(tables, is_dry_run=is_dry_run, holes=holes, is_own=request.is_own)) as filler:
             return FillOutcome(filler.fill(scratch, "*"), warnings, is_dry_run)
 
 
@@ -108,8 +109,14 @@ class _Filler:
     """Fills series and commits each separately, so an interrupted fill can be repeated."""
 
     def __init__(
-        self, tables: TableSettings, *, is_dry_run: bool, holes: Mapping[str, Sequence[Range]] | None = None
+        self,
+        tables: TableSettings,
+        *,
+        is_dry_run: bool,
+        holes: Mapping[str, Sequence[Range]] | None = None,
+        is_own: bool = False,
     ) -> None:
+        self._is_own = is_own
         self._settings = tables
         self._writer = BulkWriter(tables)
         self._tables = open_tables(tables)
@@ -150,6 +157,7 @@ class _Filler:
         known = union([offered.span, *offered.covered])
         within = Range(known[0].start_ns, known[-1].end_ns)
         asked: SeriesRange | FeedRange
+        refuted: Sequence[Range] = ()
         # Pin the table version before reading what is complete, so that the commit detects any write after that read.
         if period:
             view = self._writer.view(OHLC_TABLE, ticker, period)
@@ -159,6 +167,10 @@ class _Filler:
             view = self._writer.view(KINDS[offered.kind].storage.table, ticker)
             asked = FeedRange(ticker, offered.kind, within)
             [proved] = self._tables.proved_of([asked])
+            # Raw messages, and a backup from before a check, have the fault that the check has found. A file of trades
+            # from elsewhere can show that the check was wrong.
+            if name or self._is_own or KINDS[offered.kind].has_state:
+                refuted = lost_ranges(self._tables.read_spans(KINDS[offered.kind], ticker, within=within))
         # The last trade of a source with coarse times may have happened after its range.
         widened = Range(within.start_ns, within.end_ns + SAME_RECORD_NS)
         [deleted] = self._tables.deleted_of([asked._replace(within=widened)])
@@ -170,7 +182,8 @@ class _Filler:
         elif not period and not KINDS[offered.kind].no_feed:
             newest_ns = max([time.time_ns() - _IN_TRANSIT_NS, *(one.end_ns for one in proved)])
             missing = intersect(Range(0, newest_ns), missing)
-        return CopyBatch(view, source, offered, name, within, proved, missing, report.disagree, deleted), report
+        batch = CopyBatch(view, source, offered, name, within, proved, missing, report.disagree, deleted, refuted)
+        return batch, report
 
     def _commit(self, batch: CopyBatch, pending: PendingWrite) -> bool:
         read = _conflict_ranges(batch.missing)

@@ -22,9 +22,11 @@ from relay.model.kinds.tick.matching import (
     is_second_of_id,
     time_steps_ns,
 )
+from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, subtract_all, union
 from relay.model.times import format_ns
 from relay.model.venues import has_local_numbers
+from relay.tables.read.exchange_clock import is_undated
 from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import RunNumberAllocator, with_free_numbers
@@ -57,6 +59,7 @@ class RowFill:
         self._widened = union(Range(one.start_ns - DISORDER_NS, one.end_ns + DISORDER_NS) for one in batch.missing)
         self._agreed = 0
         self._has_disagreed = False
+        self._unmended = RangeArray.of(batch.refuted)
         self.filled = batch.fillable_ranges
 
     def tables(self) -> Iterator[pa.Table]:
@@ -72,6 +75,7 @@ class RowFill:
             page = Range(left.start_ns, min(ends_ns))
             left = Range(page.end_ns, left.end_ns)
             yield self._rows_to_add(page)
+        self.filled = subtract_all(self.filled, self._unmended)
         if self._kind is TICK and self._has_disagreed and not self._agreed:
             raise IncompatibleRowsError(
                 f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}"
@@ -92,8 +96,22 @@ class RowFill:
             is_taken = self._trades_of_holes(offered, matches, is_lacking)
             offered = _with_unproving_numbers(offered, is_taken & (holes < 0))
             offered = self._with_unused_numbers(offered, stored, is_taken, holes)
+        self._compare_with_refuted_time(times[is_taken], stored)
         self._count_disagreements(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
         return self._renumber_taken_rows(offered, holes, is_taken)
+
+    def _compare_with_refuted_time(self, taken_ns: Any, stored: pa.Table) -> None:
+        """Count a refuted range as mended once it gets a row, unless stored rows in it may have wrong times.
+
+        States without an exchange time keep their late time of receipt, whatever the source has.
+        """
+        if not self._batch.refuted:
+            return
+        self._unmended = self._unmended[~_contain_any(self._unmended, taken_ns)]
+        if self._kind.has_state:
+            refuted = RangeArray.of(self._batch.refuted)
+            undated_ns = stored["time_ns"].to_numpy()[is_undated(stored)]
+            self.filled = subtract_all(self.filled, refuted[_contain_any(refuted, undated_ns)])
 
     def _trades_of_holes(self, offered: pa.Table, matches: Matches, is_lacking: Any) -> Any:
         """Return which of the lacking trades belong into a hole, although their times may lie just outside it.
@@ -200,6 +218,12 @@ def _overlaps(ranges: Sequence[Range], starts_ns: Any, ends_ns: Any) -> Any:
     begun = np.searchsorted([one.start_ns for one in ranges], ends_ns, "left")
     ended = np.searchsorted([one.end_ns for one in ranges], starts_ns, "right")
     return begun > ended
+
+
+def _contain_any(ranges: RangeArray, times_ns: Any) -> Any:
+    """Return which ranges contain one of some times."""
+    ascending = np.sort(times_ns)
+    return ascending.searchsorted(ranges.ends) > ascending.searchsorted(ranges.starts)
 
 
 def _with_unproving_numbers(trades: pa.Table, is_outside: Any) -> pa.Table:

@@ -22,10 +22,12 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.supervisor.folder.backup import back_up
+from relay.tables.catalog import open_catalog
 from relay.tables.commits import manifests
 from relay.tables.read import inventory
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.rules import copy_books, copy_rows
+from relay.tables.verify.marks import Finding, store_findings
 from relay_client.cli.data import command as data
 from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
@@ -352,6 +354,45 @@ def test_a_fill_mends_the_timestamp_within_which_a_connection_ended(ours, theirs
         journal.invalidate("the connection ended", at(11))
     ours.store(BOOK, table_of(bodies + journal_with_shared_timestamp(range(50, 60))[1]))
     assert_filled_around_shared_timestamp(ours, theirs, {10: 13, 12: 13, 13: 14, 49: 50})
+
+
+def recorded_quotes(steps, *, is_dated):
+    """One run, whatever it lacks."""
+    found = []
+    for number, step in enumerate(steps, at(0) // 1_000):
+        best = {"bid_price": Decimal(99), "bid_amount": Decimal(step + 1), "received_ns": at(step) + 7 * is_dated}
+        found.append({"time_ns": at(step), "number": number, "sequence": step} | best)
+    return table(QUOTE, BYBIT, found)
+
+
+@pytest.mark.parametrize("is_dated", [True, False])
+@pytest.mark.parametrize("has_lost_quote", [True, False])
+def test_time_that_a_check_has_refuted_is_filled_only_by_a_source_that_has_more(ours, theirs, is_dated, has_lost_quote):
+    steps = [*range(20), *range(21, 40)]
+    lost = Range(at(19) + 1, at(21))
+    ours.store(QUOTE, recorded_quotes(steps, is_dated=is_dated))
+    theirs.store(QUOTE, recorded_quotes(range(40) if has_lost_quote else steps, is_dated=is_dated))
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "quote", lost=[lost])])
+    ours.fill(theirs.data)
+    assert ours.missing() == ({} if has_lost_quote else {(BYBIT, "quote"): [lost]})
+
+
+def test_no_fill_makes_late_quotes_complete(ours, theirs):
+    held = Range(at(15), at(25))
+    ours.store(QUOTE, recorded_quotes([*range(20), *range(21, 40)], is_dated=False))
+    theirs.store(QUOTE, recorded_quotes(range(40), is_dated=False))
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "quote", lost=[held])])
+    assert ours.fill(theirs.data)[BYBIT, "quote"]["added"] == 1
+    assert ours.missing() == {(BYBIT, "quote"): [held]}
+
+
+def test_a_backup_from_before_a_check_does_not_fill_trades_that_their_candle_has_refuted(ours, theirs):
+    lost = Range(at(10), at(20))
+    for one in (ours, theirs):
+        one.store(TICK, local_trades([range(40)]))
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "tick", lost=[lost])])
+    ours.fill(theirs.data)
+    assert ours.missing() == {(BYBIT, "tick"): [lost]}
 
 
 def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):
