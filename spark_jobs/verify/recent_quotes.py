@@ -14,7 +14,7 @@ from relay.model.evidence import Run
 from relay.model.exchanges import facts_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, QUOTE
-from relay.model.periods import HOUR_NS, MINUTE_NS, SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import LocalTableReader
@@ -34,6 +34,9 @@ _STEP_ROWS_MAX = 400_000
 _DISORDER_NS = 15 * SECOND_NS
 """How far a market's stored rows may be behind the newest row of their table."""
 _AT_START_NS = 15 * MINUTE_NS
+_UNCHECKED_NS = 6 * MINUTE_NS
+"""How much of the newest time a platform may not have checked yet when it is stopped or backed up."""
+_LOOK_BACK_NS = (HOUR_NS, DAY_NS, 30 * DAY_NS)
 _BEHIND_MAX_NS = HOUR_NS
 _LATE_NS = 20 * MINUTE_NS
 _ROWS_A_CALL_MIN = 500_000
@@ -63,15 +66,21 @@ class RecentQuoteCheck:
         self._finder = LostQuoteFinder()
         self._began_ns = now_ns - _AT_START_NS
         self._checked_ns = self._began_ns
+        self._earlier = _LastMinutes(before_ns=self._began_ns)
+        self._rows_left = 0
 
     def findings(self, tables: LocalTableReader, now_ns: int, *, stopping: threading.Event) -> list[Finding]:
         """Compare the rows that were stored since the last call. Call :meth:`restart` if that has failed."""
+        self._rows_left = self._take_row_budget()
+        found = self._compare_new_rows(tables, now_ns, stopping)
+        return found + self._earlier.findings(tables, self._rows_left, stopping)
+
+    def _compare_new_rows(self, tables: LocalTableReader, now_ns: int, stopping: threading.Event) -> list[Finding]:
         if not now_ns - _BEHIND_MAX_NS <= self._checked_ns <= now_ns:
             self._checked_ns = min(max(self._checked_ns, now_ns - _BEHIND_MAX_NS), now_ns)
             self._finder = LostQuoteFinder()
         self._began_ns = self._checked_ns
         self.warning = ""
-        rows_left = self._take_row_budget()
         quotes = tables.snapshot(QUOTE)
         books = tables.snapshot(BOOK)
         recent = Range(self._checked_ns, now_ns)
@@ -91,7 +100,7 @@ class RecentQuoteCheck:
         step_ns = comparison_step_ns(len(tickers), of_books.rows + of_quotes.rows, span_ns)
         # The rest of a long step waits for the next call.
         due_ns = stored_ns - max(0, step_ns - _STEP_NS)
-        while self._checked_ns < due_ns and rows_left > 0 and not stopping.is_set():
+        while self._checked_ns < due_ns and self._rows_left > 0 and not stopping.is_set():
             within = Range(self._checked_ns, min(stored_ns, self._checked_ns + step_ns))
             own_quotes = _read(quotes, QUOTE, tickers, within, QUOTE_COLUMNS)
             own_books = _read(books, BOOK, tickers, within, BOOK_COLUMNS)
@@ -99,7 +108,7 @@ class RecentQuoteCheck:
                 agreeing[ticker] += compared.agreeing
                 lost[ticker] += compared.lost
             self._checked_ns = within.end_ns
-            rows_left -= len(own_quotes) + len(own_books)
+            self._rows_left -= len(own_quotes) + len(own_books)
         if stored_ns - self._checked_ns > _LATE_NS:
             self.warning = (
                 'new quotes stay at the grade "received", because the machine has no spare time to compare them with '
@@ -116,6 +125,50 @@ class RecentQuoteCheck:
         before_s = self._idle_s
         self._idle_s = self._idle_seconds()
         return max(_ROWS_A_CALL_MIN, int((self._idle_s - before_s) * _ROWS_PER_IDLE_SECOND))
+
+
+class _LastMinutes:
+    """Compares the last rows before a time, which a stopped or restored platform has not checked."""
+
+    def __init__(self, *, before_ns: int) -> None:
+        self._before_ns = before_ns
+        self._left: Range | None = None
+        self._finder = LostQuoteFinder()
+
+    def findings(self, tables: LocalTableReader, rows_left: int, stopping: threading.Event) -> list[Finding]:
+        """Compare about so many rows. A failure is not repeated, so that a damaged old file stops no newer check."""
+        left = self._left
+        if left is not None and not left:
+            return []
+        self._left = Range(0, 0)
+        quotes = tables.snapshot(QUOTE)
+        books = tables.snapshot(BOOK)
+        left = left or self._find(quotes)
+        of_books = _recent_rows(books, left)
+        tickers = sorted(ticker for ticker in of_books.newest_ns if not facts_of(ticker).has_quotes_from_books)
+        step_ns = comparison_step_ns(len(tickers), of_books.rows + _recent_rows(quotes, left).rows, _UNCHECKED_NS)
+        found = []
+        while tickers and left and rows_left > 0 and not stopping.is_set():
+            within = Range(left.start_ns, min(left.end_ns, left.start_ns + step_ns))
+            own_quotes = _read(quotes, QUOTE, tickers, within, QUOTE_COLUMNS)
+            own_books = _read(books, BOOK, tickers, within, BOOK_COLUMNS)
+            for ticker, compared in self._finder.add(own_quotes, own_books).items():
+                found.append(Finding(ticker, QUOTE.name, compared.agreeing, lost=compared.lost))
+            left = Range(within.end_ns, left.end_ns)
+            rows_left -= len(own_quotes) + len(own_books)
+        if tickers and left:
+            self._left = left
+        else:
+            self._finder = LostQuoteFinder()
+        return found
+
+    def _find(self, quotes: SeriesSnapshot) -> Range:
+        for back_ns in _LOOK_BACK_NS:
+            stored = _recent_rows(quotes, Range(max(0, self._before_ns - back_ns), self._before_ns))
+            if stored.newest_ns:
+                end_ns = min(max(stored.newest_ns.values()) + _DISORDER_NS, self._before_ns)
+                return Range(max(0, end_ns - _UNCHECKED_NS), end_ns)
+        return Range(0, 0)
 
 
 def comparison_step_ns(markets: int, rows: int, span_ns: int) -> int:

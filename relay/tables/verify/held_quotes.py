@@ -1,4 +1,4 @@
-"""Finds quotes without an exchange time that the exchange held back, by the delay of their market's book. No I/O.
+"""Finds quotes without an exchange time that the exchange held back, by their market's book. No I/O.
 
 A feed measures the delay of such quotes with pings, and an exchange can answer those while its data waits.
 """
@@ -13,8 +13,9 @@ from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, union
 from relay.protocol.deadlines import SKEW_NS, STALE_NS
+from relay.tables.verify.quote_tolerances import UPDATE_SPAN_NS
 
-__all__ = ["HeldQuoteFinder"]
+__all__ = ["HeldQuoteFinder", "OvertakenQuoteFinder"]
 
 _SILENCE_NS = SECOND_NS
 """Quotes that never paused for this long were on time, and only the book's own connection was late."""
@@ -22,8 +23,40 @@ _KEPT_NS = MINUTE_NS
 """How long a delay of the book waits for the quotes of its time, and they for it."""
 
 
+class OvertakenQuoteFinder:
+    """Finds quotes that waited while their book did not. The two channels must share their sequence numbers."""
+
+    def __init__(self) -> None:
+        self._sequences = np.empty(0, np.int64)
+        self._received_ns = np.empty(0, np.int64)
+        self._last_number = 0
+
+    def add(self, quotes: Any, updates: Any) -> list[Range]:
+        """Return the time from each late quote's change to its receipt. Takes one market's rows of consecutive times.
+
+        Args:
+            quotes, updates: records with ``number``, ``sequence``, ``time_ns`` and ``received_ns``, ascending.
+        """
+        sequences = np.concatenate([self._sequences, updates["sequence"]])
+        received_ns = np.concatenate([self._received_ns, updates["received_ns"]])
+        # A run's first quote is the present state, however old that is.
+        is_change = np.diff(quotes["number"], prepend=self._last_number) == 1
+        changes = quotes[is_change & (quotes["time_ns"] == quotes["received_ns"]) & (quotes["sequence"] > 0)]
+        if len(quotes):
+            self._last_number = int(quotes["number"][-1])
+        is_kept = received_ns >= received_ns.max(initial=0) - _KEPT_NS
+        self._sequences = sequences[is_kept]
+        self._received_ns = received_ns[is_kept]
+        places = np.maximum.accumulate(sequences).searchsorted(changes["sequence"])
+        has_update = places < len(sequences)
+        shown_ns = received_ns[places[has_update]]
+        arrived_ns = changes["received_ns"][has_update]
+        waits = RangeArray(shown_ns - UPDATE_SPAN_NS, arrived_ns + SKEW_NS)
+        return list(waits[arrived_ns - shown_ns >= STALE_NS].united())
+
+
 class HeldQuoteFinder:
-    """Takes one market's rows of consecutive times."""
+    """Finds quotes that waited together with their book. Takes one market's rows of consecutive times."""
 
     def __init__(self) -> None:
         self._received_ns = np.empty(0, np.int64)

@@ -2,7 +2,7 @@
 
 An update contradicts a quote if it gives the best price another amount, or has a better price. The quotes have then
 left out a change, unless a later quote precedes the update. Quotes that were silent while the book lost updates on a
-working connection count as lost too, and so does the time of quotes that were held back with it.
+working connection count as lost too, and so does the time of quotes that were held back.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from relay.model.periods import SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.tables.rows.tickers import rows_by_ticker
-from relay.tables.verify.held_quotes import HeldQuoteFinder
-from relay.tables.verify.quote_tolerances import LASTING_NS, SKEW_NS, UPDATES_MIN
+from relay.tables.verify.held_quotes import HeldQuoteFinder, OvertakenQuoteFinder
+from relay.tables.verify.quote_tolerances import LASTING_NS, SKEW_NS, UPDATE_SPAN_NS, UPDATES_MIN
 from relay.tables.verify.votes import floats
 
 __all__ = ["BOOK_COLUMNS", "QUOTE_COLUMNS", "ComparedQuotes", "LostQuoteFinder"]
@@ -44,8 +44,6 @@ _UPDATE = np.dtype([(name, np.int64) for name in _KEY_COLUMNS[1:]])
 _GAP_MIN_NS = SECOND_NS
 """Sound quotes are often silent through a shorter gap of the book."""
 _GAPS_MAX = 100
-_UPDATE_SPAN_NS = SECOND_NS // 4
-"""How long before its time an update's changes may have happened."""
 _WAITING_MAX = 20_000
 """The most quotes of a market that wait for its book's updates."""
 
@@ -97,6 +95,7 @@ class _Market:
     book_number: int = -1
     gaps: deque[Range] = field(default_factory=lambda: deque(maxlen=_GAPS_MAX))
     held: HeldQuoteFinder = field(default_factory=HeldQuoteFinder)
+    overtaken: OvertakenQuoteFinder = field(default_factory=OvertakenQuoteFinder)
 
     def add_book_rows(self, rows: Any, is_update: Any, is_loss: Any) -> Any:
         """Return the first row and the last update of each run, with the one that was open."""
@@ -171,9 +170,11 @@ class LostQuoteFinder:
         is_update = np.bincount(np.append(bids.update, asks.update), minlength=len(rows)) > 0
         runs = market.add_book_rows(rows, is_update, is_loss)
         held = market.held.add(quotes, rows[is_update])
+        key = "sequence" if facts_of(ticker).has_shared_sequences else "time_ns"
+        if key == "sequence":
+            held += market.overtaken.add(quotes, rows[is_update])
         quotes = np.concatenate([market.quotes, quotes])
         silent = [*market.take_silent_gaps(quotes), *held]
-        key = "sequence" if facts_of(ticker).has_shared_sequences else "time_ns"
         is_dated = (quotes["time_ns"] != quotes["received_ns"]).any()
         if not len(quotes) or (key == "time_ns" and not is_dated) or not quotes[key].all():
             market.quotes = quotes[-1:].copy()
@@ -211,7 +212,7 @@ def _time_before_delays(quotes: Any, places: Any, times_ns: Any, updates: Any) -
     read_ns = quotes["time_ns"][places]
     is_late = (read_ns == quotes["received_ns"][places]) & (lost_ns < read_ns)
     is_late &= quotes["number"][places + 1] == quotes["number"][places] + 1
-    return list(RangeArray(lost_ns - _UPDATE_SPAN_NS, read_ns + 1)[is_late].united())
+    return list(RangeArray(lost_ns - UPDATE_SPAN_NS, read_ns + 1)[is_late].united())
 
 
 def _judge(quotes: Any, contradicted: Any, runs: Any, key: str) -> tuple[list[Range], list[Range] | None]:

@@ -33,7 +33,7 @@ def at(step):
     return MIDNIGHT + step * STEP_NS
 
 
-def recorded(tmp_path, sent, *, pause=None, without_book=(), reason="the connection has ended"):
+def recorded(tmp_path, sent, *, pause=None, without_book=(), reason="the connection has ended", **timing):
     """Return tables in which each market's best bid has changed at every step, and `sent` chooses the quotes."""
     lake = ArchiveLake(tmp_path)
     for ticker, is_sent in sent.items():
@@ -54,14 +54,15 @@ def recorded(tmp_path, sent, *, pause=None, without_book=(), reason="the connect
                 continue
             update = BookUpdate(ticker=ticker, number=MIDNIGHT // 1_000 + step, timestamp=at(step), sequence=1 + step)
             update.kind = BookUpdate.DELTA if step and step - 1 not in without_book else BookUpdate.SNAPSHOT
-            update.received_at = at(pause.stop if step in (pause or ()) else step) + 9
+            update.received_at = at(pause.stop if step in timing.get("book_pause", pause or ()) else step) + 9
             update.bid_prices.append(99)
             update.bid_amounts.append(1 + step)
             lake.log.append(BOOK.log_topic, key=ticker.encode(), value=encode_record(update))
     for name in SINKS:
         DrivenJob(lambda name=name: STREAMING_JOBS[name](lake.context())).turn()
-    checks = RecentChecks(lake.settings.tables(), Counters(), now_ns=MIDNIGHT)
-    checks.poll(at(STEPS), stopping=threading.Event())
+    started_ns = timing.get("started_ns", MIDNIGHT)
+    checks = RecentChecks(lake.settings.tables(), Counters(), now_ns=started_ns)
+    checks.poll(started_ns + STEPS * STEP_NS, stopping=threading.Event())
     assert checks.warnings == []
     return lake
 
@@ -131,6 +132,22 @@ def test_quotes_without_a_timestamp_that_were_held_back_with_their_book_are_kept
     [missing] = lake.missing(ticker, "quote", RECORDED)
     assert at(299) < missing.start_ns < at(301) < at(346) < missing.end_ns < at(352)
     assert len(lake.rows(ticker, "quote")) == STEPS
+
+
+def test_binances_quotes_that_waited_while_their_book_did_not_are_missing(tmp_path):
+    ticker = "ABC/USDT.BINANCE"
+    lake = recorded(tmp_path, {ticker: lambda _: True}, pause=range(390, 423), book_pause=())
+    [missing] = lake.missing(ticker, "quote", RECORDED)
+    assert at(386) < missing.start_ns < at(390) < at(423) < missing.end_ns < at(430)
+    assert checked(lake, ticker) == subtract(RECORDED, [missing])
+
+
+@pytest.mark.parametrize("stopped_s", [1_800, 86_400 * 7])
+def test_the_last_minutes_before_a_stop_or_a_backup_are_checked_at_the_next_start(tmp_path, stopped_s):
+    ticker = "ABC/USDT.BINANCE"
+    lake = recorded(tmp_path, {ticker: lambda step: step != 890}, started_ns=at(STEPS) + stopped_s * S)
+    assert lake.missing(ticker, "quote", Range(at(1), at(899))) == [Range(at(889) + 1, at(891))]
+    assert checked(lake, ticker) == [RECORDED]
 
 
 def checked(lake, ticker):

@@ -1,10 +1,10 @@
-"""An exchange that answers pings holds back quotes without a timestamp, together with their book."""
+"""An exchange that answers pings holds back quotes without a timestamp, with or without their book."""
 
 import numpy as np
 import pytest
 
 from relay.model.ranges import Range, subtract_all
-from relay.tables.verify.held_quotes import HeldQuoteFinder
+from relay.tables.verify.held_quotes import HeldQuoteFinder, OvertakenQuoteFinder
 
 MS = 10**6
 TRANSIT_MS = 40
@@ -69,3 +69,29 @@ def test_a_clock_that_is_wrong_by_a_constant_makes_nothing_late():
         return sent_ms + 8_000
 
     assert lost(arrival, arrival, quotes_sent_ms=SENT_MS[::20]) == []
+
+
+def overtaken(quote_arrival, *, quotes_sent_ms=SENT_MS, numbers=None, step_ms=5_000):
+    """Each message's sequence is the millisecond of its change."""
+    form = [(name, "i8") for name in ("number", "sequence", "time_ns", "received_ns")]
+    numbered = zip(numbers or range(1, len(SENT_MS) + 1), quotes_sent_ms, strict=False)
+    quotes = np.array([(number, sent + 1, *[quote_arrival(sent) * MS] * 2) for number, sent in numbered], form)
+    updates = np.array([(0, sent + 1, sent * MS, on_time(sent) * MS) for sent in SENT_MS], form)
+    finder = OvertakenQuoteFinder()
+    found = []
+    for step in range(70_000 // step_ms + 1):
+        found += finder.add(*(rows[rows["time_ns"] // (step_ms * MS) == step] for rows in (quotes, updates)))
+    return found
+
+
+@pytest.mark.parametrize("wait_ms", [3_000, 4_400, 30_000])
+@pytest.mark.parametrize("start_ms", [10_000, 19_900])
+def test_quotes_that_their_book_has_overtaken_are_missing(start_ms, wait_ms):
+    [found] = overtaken(held(start_ms, start_ms + wait_ms))
+    assert start_ms - 300 < found.start_ns // MS < start_ms
+    assert start_ms + wait_ms < found.end_ns // MS < start_ms + wait_ms + 600
+
+
+def test_a_shorter_wait_and_the_old_first_state_of_a_run_are_not_overtaken():
+    assert overtaken(held(10_000, 12_500)) == []
+    assert overtaken(held(10_000, 30_000), quotes_sent_ms=[1_000, 10_000, 40_000], numbers=[1, 500, 501]) == []
