@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterator, Sequence
+from itertools import repeat
 from typing import Protocol
 
 from ingestors.simulation.records import BookStep, MarketSource
 from ingestors.simulation.socket_values import Moment
 from ingestors.simulation.trade_texts import number_writer
 
-__all__ = ["BookSession", "BookStream", "applied", "best_texts", "level_texts"]
+__all__ = ["BookSession", "BookStream", "advance_together", "applied", "best_texts", "level_texts"]
 
 _STEPS_PER_ITERATION_MAX = 100
 
@@ -60,6 +62,24 @@ class BookStream:
             is_replaced = step.is_snapshot or step.decimals != self.state.decimals
             self.state = book.state(position) if is_replaced else applied(self.state, step)
             yield step
+
+    def reach_ns(self, now_ns: int) -> int:
+        """Return the time up to which one call of :meth:`advance` gets."""
+        book = self.market.book
+        last = self.position + _STEPS_PER_ITERATION_MAX
+        return book.step(last).time_ns if book.position_at(now_ns) > last else now_ns
+
+
+def advance_together(streams: Sequence[BookStream], now_ns: int) -> Iterator[tuple[BookStream, BookStep]]:
+    """Yield the due steps of several books in the order of their times, as an exchange sends them."""
+    reaches_ns = [stream.reach_ns(now_ns) for stream in streams]
+    common_ns = min(reaches_ns, default=now_ns)
+    # The book with the least reach takes all of its steps, so that the call advances even if its times step back.
+    steps = (
+        zip(repeat(stream), stream.advance(now_ns if reach_ns == common_ns else common_ns))
+        for stream, reach_ns in zip(streams, reaches_ns, strict=True)
+    )
+    return heapq.merge(*steps, key=lambda pair: pair[1].time_ns)
 
 
 def applied(book: BookStep, step: BookStep) -> BookStep:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Protocol
 
 from ingestors.simulation.address_guard import AddressGuard, PublishedLimits
 from ingestors.simulation.books.model import ModelBook
-from ingestors.simulation.books.stream import BookSession, BookStream
+from ingestors.simulation.books.stream import BookSession, BookStream, advance_together
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
+from ingestors.simulation.records import BookStep
 from ingestors.simulation.serving.trade_faults import OutgoingTrades, TradeFaultInjector
 from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSchedule
 from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, SessionLimits, ToSend
@@ -144,11 +145,19 @@ class SocketHub:
     def turn(self, moment: Moment) -> int:
         """Send everything that is due, and return the number of new trades and book updates."""
         trades = 0
+        recorded = []
         for feed in self.feeds.values():
             if feed.sessions:
                 trades += self._publish(feed, moment)
-            if feed.book.sessions:
-                trades += self._publish_book(feed.book, moment)
+            if not feed.book.sessions:
+                continue
+            if isinstance(feed.book.market.book, ModelBook):
+                trades += self._publish_book(feed.book, feed.book.advance(moment.now_ns), moment)
+            else:
+                recorded.append(feed.book)
+        # A replay's clock can jump. If one market then ran ahead, an ingestor would take the others for quiet.
+        for stream, step in advance_together(recorded, moment.now_ns):
+            trades += self._publish_book(stream, [step], moment)
         if moment.wall_ns - self._heartbeat_ns >= _HEARTBEAT_NS:
             self._heartbeat_ns = moment.wall_ns
             self._send_heartbeat(moment)
@@ -167,11 +176,11 @@ class SocketHub:
             self._deliver(self._clients[session], feed, batches, moment)
         return len(trades)
 
-    def _publish_book(self, stream: BookStream, moment: Moment) -> int:
+    def _publish_book(self, stream: BookStream, steps: Iterable[BookStep], moment: Moment) -> int:
         symbol = stream.market.listing.symbol
         book = stream.market.book
         count = 0
-        for step in stream.advance(moment.now_ns):
+        for step in steps:
             count += 1
             kinds = self.faults.take_for_book(self.name, symbol)
             sent = step
