@@ -66,13 +66,13 @@ class DeliveryAudit:
         due = [one for one in self._deliveries if one.read_ns < until_ns]
         del self._deliveries[: len(due)]
         stored = {feed: self._stored(feed) for feed in {one.feed for one in due}}
-        without_book = _deltas_without_book(due, stored)
+        unplaceable = _deltas_without_book(due, stored) | _unconfirmed_quotes(due)
         for one in due:
             if one.number in stored[one.feed]:
                 self.checked += 1
-            elif (one.feed, one.number) in without_book:
+            elif (one.feed, one.number) in unplaceable:
                 continue
-            elif not (self._is_forced_out(one) or self._is_misplaced(one) or self._is_contradicted(one)):
+            elif not self._is_forced_out(one) and not self._is_misplaced(one):
                 yield f"kept: {one.feed} has dropped {one.number}, read at {(one.read_ns - START) / SECOND:.1f} s"
         for feed in sorted(stored):
             yield from self._unmarked(feed)
@@ -106,15 +106,6 @@ class DeliveryAudit:
         """A wrong clock has put a quote without a time into a newer run's span, so the sink took it for a copy."""
         return delivery.is_clock_behind and delivery.number in self._world.tables.undated_copies[delivery.feed]
 
-    def _is_contradicted(self, delivery):
-        """A clock was set back just before a quote, and forward again before the next, so its time looked wrong."""
-        ticker, kind = split_feed(delivery.feed)
-        following = self._world.markets[ticker].books[delivery.number : delivery.number + 1]
-        return kind == "quote" and any(
-            start <= delivery.read_ns <= start + SECOND and all(one.time_ns >= end for one in following)
-            for start, end in self._world.faults.clocks_behind
-        )
-
     def _is_forced_out(self, delivery):
         """Its process was killed before the log had it, or neither the log nor the disk could take it."""
         flushed_ns = delivery.read_ns + _UNFLUSHED
@@ -135,6 +126,12 @@ def _deltas_without_book(deliveries, stored):
         if number - 1 not in stored[feed] and (before not in deltas or before in found):
             found.add((feed, number))
     return found
+
+
+def _unconfirmed_quotes(deliveries):
+    """By a clock that is behind, a quote comes from the future. It is dropped unless the next one does so too."""
+    early = {(one.feed, one.number) for one in deliveries if one.is_clock_behind and one.feed.endswith("|quote")}
+    return {(feed, number) for feed, number in early if (feed, number + 1) not in early}
 
 
 def _can_store(attempt, socket, ticker, content):

@@ -26,7 +26,6 @@ class Faults:
         without_series: tickers whose ids have started again before the manager had heard of any (decision 0073).
         without_rest: from when to when each exchange has answered no request.
         clock_steps: by how much an ingestor's clock has been wrong.
-        clocks_behind: from when to when one was behind.
         without_room: from when to when records could be kept nowhere.
     """
 
@@ -36,7 +35,6 @@ class Faults:
         self.without_series = set()
         self.without_rest = {name: [] for name in world.exchanges}
         self.clock_steps = set()
-        self.clocks_behind = []
         self.without_room = []
         self._world = world
         self._random = world.random
@@ -235,8 +233,6 @@ class Faults:
         part.host.offset = step or self._random.choice(sizes) * self._random.choice((-1, 1)) + SECOND // 7
         if part is not self._world.manager:
             self.clock_steps.add(part.host.offset)
-            if part.host.offset < 0:
-                self.clocks_behind.append((self._world.scheduler.now, self._end))
         yield f"{getattr(part, 'name', 'manager')} by {part.host.offset // SECOND} s"
         part.host.offset = 0
 
