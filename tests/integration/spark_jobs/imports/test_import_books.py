@@ -5,6 +5,7 @@ import json
 from bisect import bisect_right
 from contextlib import closing
 from decimal import Decimal
+from types import SimpleNamespace
 
 import pyarrow.parquet as pq
 import pytest
@@ -291,7 +292,10 @@ def second_ns(second):
 
 def delete_seconds(lake, first, end):
     times = "--start", format_ns(second_ns(first)), "--end", format_ns(second_ns(end))
-    assert delete(lake, delete_command, BTC, "--kind", "book", *times).exit_code == 0
+    # With a warning about this machine's disk, a deletion would write no whole book.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("spark_jobs.upkeep.deletion.room.disk_state", lambda *_: SimpleNamespace(warning=""))
+        assert delete(lake, delete_command, BTC, "--kind", "book", *times).exit_code == 0
 
 
 def listed_holes(lake):
