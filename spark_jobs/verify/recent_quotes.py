@@ -94,27 +94,21 @@ class RecentQuoteCheck:
             return []
         # The tables show how far the sinks have come, which the clock would not.
         stored_ns = min(max(of_quotes.newest_ns.values()), max(of_books.newest_ns.values()), now_ns) - _DISORDER_NS
-        agreeing = defaultdict[str, list[Range]](list)
-        lost = defaultdict[str, list[Range]](list)
         span_ns = now_ns - min(of_books.first_ns, of_quotes.first_ns)
         step_ns = comparison_step_ns(len(tickers), of_books.rows + of_quotes.rows, span_ns)
+        comparison = _Comparison(self._finder, quotes, books, tickers)
         # The rest of a long step waits for the next call.
         due_ns = stored_ns - max(0, step_ns - _STEP_NS)
         while self._checked_ns < due_ns and self._rows_left > 0 and not stopping.is_set():
             within = Range(self._checked_ns, min(stored_ns, self._checked_ns + step_ns))
-            own_quotes = _read(quotes, QUOTE, tickers, within, QUOTE_COLUMNS)
-            own_books = _read(books, BOOK, tickers, within, BOOK_COLUMNS)
-            for ticker, compared in self._finder.add(own_quotes, own_books).items():
-                agreeing[ticker] += compared.agreeing
-                lost[ticker] += compared.lost
+            self._rows_left -= comparison.add(within)
             self._checked_ns = within.end_ns
-            self._rows_left -= len(own_quotes) + len(own_books)
         if stored_ns - self._checked_ns > _LATE_NS:
             self.warning = (
                 'new quotes stay at the grade "received", because the machine has no spare time to compare them with '
                 "their books; give it more cores, or record fewer markets"
             )
-        return [Finding(ticker, QUOTE.name, agreeing[ticker], lost=lost[ticker]) for ticker in agreeing]
+        return comparison.findings
 
     def restart(self) -> None:
         """Compare the rows of the last call again."""
@@ -125,6 +119,34 @@ class RecentQuoteCheck:
         before_s = self._idle_s
         self._idle_s = self._idle_seconds()
         return max(_ROWS_A_CALL_MIN, int((self._idle_s - before_s) * _ROWS_PER_IDLE_SECOND))
+
+
+class _Comparison:
+    """Passes some markets' rows of consecutive times to a finder, and collects its results."""
+
+    def __init__(
+        self, finder: LostQuoteFinder, quotes: SeriesSnapshot, books: SeriesSnapshot, tickers: Sequence[str]
+    ) -> None:
+        self._finder = finder
+        self._quotes = quotes
+        self._books = books
+        self._tickers = tickers
+        self._agreeing = defaultdict[str, list[Range]](list)
+        self._lost = defaultdict[str, list[Range]](list)
+
+    @property
+    def findings(self) -> list[Finding]:
+        """One finding for each market of which something was decided."""
+        return [Finding(ticker, QUOTE.name, own, lost=self._lost[ticker]) for ticker, own in self._agreeing.items()]
+
+    def add(self, within: Range) -> int:
+        """Compare the rows of the next time, and return how many there are."""
+        quotes = _read(self._quotes, QUOTE, self._tickers, within, QUOTE_COLUMNS)
+        books = _read(self._books, BOOK, self._tickers, within, BOOK_COLUMNS)
+        for ticker, compared in self._finder.add(quotes, books).items():
+            self._agreeing[ticker] += compared.agreeing
+            self._lost[ticker] += compared.lost
+        return len(quotes) + len(books)
 
 
 class _LastMinutes:
@@ -147,20 +169,16 @@ class _LastMinutes:
         of_books = _recent_rows(books, left)
         tickers = sorted(ticker for ticker in of_books.newest_ns if not facts_of(ticker).has_quotes_from_books)
         step_ns = comparison_step_ns(len(tickers), of_books.rows + _recent_rows(quotes, left).rows, _UNCHECKED_NS)
-        found = []
+        comparison = _Comparison(self._finder, quotes, books, tickers)
         while tickers and left and rows_left > 0 and not stopping.is_set():
             within = Range(left.start_ns, min(left.end_ns, left.start_ns + step_ns))
-            own_quotes = _read(quotes, QUOTE, tickers, within, QUOTE_COLUMNS)
-            own_books = _read(books, BOOK, tickers, within, BOOK_COLUMNS)
-            for ticker, compared in self._finder.add(own_quotes, own_books).items():
-                found.append(Finding(ticker, QUOTE.name, compared.agreeing, lost=compared.lost))
+            rows_left -= comparison.add(within)
             left = Range(within.end_ns, left.end_ns)
-            rows_left -= len(own_quotes) + len(own_books)
         if tickers and left:
             self._left = left
         else:
             self._finder = LostQuoteFinder()
-        return found
+        return comparison.findings
 
     def _find(self, quotes: SeriesSnapshot) -> Range:
         for back_ns in _LOOK_BACK_NS:

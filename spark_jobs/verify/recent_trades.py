@@ -8,11 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from relay.model.candles.conventions import conventions_of
 from relay.model.contracts import is_contract
-from relay.model.evidence import LOSS_NUMBER, SpanSource
 from relay.model.kinds.registry import TICK
 from relay.model.periods import MINUTE_NS, align_down_ns
 from relay.model.ranges import Range, common, intersect, minute_of, subtract_all, union
@@ -26,7 +24,7 @@ from relay.tables.rows.tickers import rows_by_ticker
 from relay.tables.values import FeedRange
 from relay.tables.verify.candles import StoredCandles, check_against_candles
 from relay.tables.verify.findings import Agreement, short_minutes, with_shift_margins
-from relay.tables.verify.marks import Finding
+from relay.tables.verify.marks import Finding, loss_marks
 
 __all__ = ["RecentTradeCheck"]
 
@@ -182,8 +180,7 @@ def _complete_or_short_time(tables: LocalTableReader, asked: Sequence[FeedRange]
         return {}
     found = {one.ticker: list(own) for one, own in zip(asked, tables.proved_of(asked), strict=True)}
     spans = tables.read_spans_of(TICK, list(found), within=_hull([one.within for one in asked]))
-    is_loss = (pc.field("source") == str(SpanSource.CHECK)) & (pc.field("last_number") == LOSS_NUMBER)
-    for mark in spans.filter(is_loss).to_pylist():
+    for mark in loss_marks(spans).to_pylist():
         found[mark["ticker"]].append(Range(mark["start_ns"], mark["end_ns"]))
     return {one.ticker: own for one in asked if (own := intersect(one.within, found[one.ticker]))}
 

@@ -16,6 +16,7 @@ from pyiceberg.expressions import And, BooleanExpression
 from pyiceberg.table import Table
 
 from relay.model.evidence import CHECKED_NUMBER, LOSS_NUMBER, Span, SpanSource
+from relay.model.kinds.registry import QUOTE
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range, subtract_all, union
 from relay.tables.catalog import open_table, storage_errors
@@ -31,7 +32,7 @@ from relay.tables.rows.imported import without_simulated
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import SPANS_COLUMNS, SPANS_TABLE
 
-__all__ = ["Finding", "has_marks", "lost_ranges", "store_findings", "withdraw_marks"]
+__all__ = ["Finding", "has_marks", "loss_marks", "lost_ranges", "store_findings", "withdraw_marks"]
 
 _Series = tuple[str, str]
 _ORIGINS = {CHECKED_NUMBER: "checked", LOSS_NUMBER: "lost"}
@@ -42,7 +43,7 @@ class Finding(NamedTuple):
     """What a second source has shown about one series.
 
     Attributes:
-        agreeing: this time becomes checked, and an earlier finding's loss in it is withdrawn.
+        agreeing: this time becomes checked, and an earlier finding's loss of trades in it is withdrawn.
         differing: this time is no longer checked.
         lost: this time becomes missing, until a fetch or a file has its rows.
     """
@@ -62,8 +63,10 @@ class _Marks(NamedTuple):
         agreeing = [span for one in findings for span in one.agreeing]
         differing = [span for one in findings for span in one.differing]
         lost = [span for one in findings for span in one.lost]
-        checked = subtract_all([*self.checked, *agreeing], [*differing, *lost])
-        return _Marks(checked, union([*subtract_all(self.lost, agreeing), *lost]))
+        # A candle can be corrected. A loss of quotes stands, because a repeated check may see only the end of a delay.
+        withdrawn = [span for one in findings if one.kind != QUOTE.name for span in one.agreeing]
+        lost = union([*subtract_all(self.lost, withdrawn), *lost])
+        return _Marks(subtract_all([*self.checked, *agreeing], [*differing, *lost]), lost)
 
     def without(self, ranges: Sequence[Range]) -> _Marks:
         return _Marks(subtract_all(self.checked, ranges), subtract_all(self.lost, ranges))
@@ -96,9 +99,14 @@ def withdraw_marks(catalog: Catalog, since_ns: int, changed: Callable[[str, str]
         _change_marks(catalog, since_ns, change)
 
 
+def loss_marks(spans: pa.Table) -> pa.Table:
+    """Return the spans with which the checks have marked time as lost."""
+    return spans.filter((pc.field("source") == str(SpanSource.CHECK)) & (pc.field("last_number") == LOSS_NUMBER))
+
+
 def lost_ranges(spans: pa.Table) -> list[Range]:
     """Return the time that the checks have marked as lost among one series' spans."""
-    marks = spans.filter((pc.field("source") == str(SpanSource.CHECK)) & (pc.field("last_number") == LOSS_NUMBER))
+    marks = loss_marks(spans)
     return union(map(Range, marks["start_ns"].to_pylist(), marks["end_ns"].to_pylist()))
 
 

@@ -150,6 +150,48 @@ def test_the_last_minutes_before_a_stop_or_a_backup_are_checked_at_the_next_star
     assert checked(lake, ticker) == [RECORDED]
 
 
+def test_a_repeated_check_that_begins_inside_a_delay_withdraws_no_loss(tmp_path):
+    ticker = "ABC/USDT.BINANCE"
+    lake = recorded(tmp_path, {ticker: lambda _: True}, pause=range(390, 423), book_pause=())
+    missing = lake.missing(ticker, "quote", RECORDED)
+    started_ns = at(422) + 15 * 60 * S
+    checks = RecentChecks(lake.settings.tables(), Counters(), now_ns=started_ns)
+    checks.poll(started_ns + 60 * S, stopping=threading.Event())
+    checks.close()
+    assert len(missing) == 1
+    assert lake.missing(ticker, "quote", RECORDED) == missing
+
+
+def lost_at_next_call(lake, check, now_ns):
+    with closing(open_tables(lake.settings.tables())) as tables:
+        return [span for one in check.findings(tables, now_ns, stopping=threading.Event()) for span in one.lost]
+
+
+@pytest.mark.parametrize(("days", "calls"), [(29, 5), (31, 0)])
+def test_the_last_minutes_of_up_to_30_days_ago_are_checked_once_within_the_budget(tmp_path, monkeypatch, days, calls):
+    lake = recorded(tmp_path, {"ABC/USDT.BINANCE": lambda step: step != 890})
+    monkeypatch.setattr(recent_quotes, "_ROWS_A_CALL_MIN", 100)
+    now_ns = MIDNIGHT + days * 86_400 * S
+    check = RecentQuoteCheck(now_ns=now_ns, idle_seconds=lambda: 0)
+    found = {call: lost for call in range(1, 9) if (lost := lost_at_next_call(lake, check, now_ns))}
+    assert found == ({calls: [Range(at(889) + 1, at(891))]} if calls else {})
+
+
+def test_a_damaged_file_of_the_last_minutes_fails_only_one_call(tmp_path):
+    lake = recorded(tmp_path, {"ABC/USDT.BINANCE": lambda _: True})
+    for path in tmp_path.glob("**/quotes/**/*.parquet"):
+        content = path.read_bytes()
+        path.write_bytes(content[:4] + bytes(2_000) + content[2_004:])
+    now_ns = MIDNIGHT + 7 * 86_400 * S
+    checks = RecentChecks(lake.settings.tables(), Counters(), now_ns=now_ns)
+    warnings = []
+    for minute in (1, 2):
+        checks.poll(now_ns + minute * 60 * S, stopping=threading.Event())
+        warnings.append(len(checks.warnings))
+    checks.close()
+    assert warnings == [1, 0]
+
+
 def checked(lake, ticker):
     [series] = lake.tables.inventory(ticker, kind="quote", with_grades=True)
     return intersect(RECORDED, series.grades.checked)
@@ -214,8 +256,7 @@ def test_a_busy_machine_leaves_the_check_for_later_and_says_so(tmp_path, monkeyp
     check = RecentQuoteCheck(now_ns=MIDNIGHT, idle_seconds=lambda: next(idle_seconds))
 
     def lost():
-        with closing(open_tables(lake.settings.tables())) as tables:
-            return [span for one in check.findings(tables, at(STEPS), stopping=threading.Event()) for span in one.lost]
+        return lost_at_next_call(lake, check, at(STEPS))
 
     assert (lost(), "no spare time" in check.warning) == ([], True)
     assert (lost(), check.warning) == ([Range(at(599) + 1, at(605))], "")
