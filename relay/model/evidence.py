@@ -6,6 +6,7 @@ absence of a gap message proves nothing.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -187,7 +188,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         runs: from :func:`joined`. They must include the neighbors of the range in question, or its edges are unknown.
         spans: the spans that touch the range in question.
     """
-    spans = list(spans)
+    spans = _without_refuted_empty_fetches(spans, runs)
     whole, starts, ends = _index_spans(spans)
     _, _, witnessed = _index_spans(span for span in spans if span.is_witnessed)
     is_local = all(run.first in LOCAL_NUMBERS for run in runs)
@@ -227,6 +228,24 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         found = subtract_all(found, subtract_all(lost, [*counted, *fetched, *whole]))
     # A jump between local numbers does not refute the span of a fetch or a file.
     return union([*found, *whole]) if is_local else found
+
+
+def _without_refuted_empty_fetches(spans: Iterable[Span], runs: Sequence[Run]) -> list[Span]:
+    """Drop the spans in which an exchange's API had no trade with an id, although one is stored.
+
+    An exchange answers so for the time before it listed a market again.
+    """
+    if any(run.first in LOCAL_NUMBERS for run in runs):
+        return list(spans)
+    times_ns = sorted(time_ns for run in runs for time_ns in (run.first_ns, run.last_ns))
+
+    def is_refuted(span: Span) -> bool:
+        if span.source != sources.API or span.first is not None or span.last is not None:
+            return False
+        # An API and a socket may round one trade's time differently.
+        return bisect_left(times_ns, span.start_ns + SECOND_NS) < bisect_left(times_ns, span.end_ns - SECOND_NS)
+
+    return [span for span in spans if not is_refuted(span)]
 
 
 def _without_fills_of_runs(runs: Sequence[Run], whole: Sequence[Range]) -> Sequence[Run]:

@@ -25,6 +25,7 @@ __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
 _WHOLE_BYTES_MAX = 24 << 20
 """A shard larger than this is decoded and written one ticker bucket at a time, which needs far less memory."""
+_KEY = ("ticker", "number")
 _LATE_NS = MINUTE_NS
 """Only feed rows older than this can already be stored from a file or a fetch.
 
@@ -93,13 +94,15 @@ def _decode_and_write(parameters: SinkParameters, records: pa.Table) -> SinkResu
     written = {}
     for kind in parameters.kinds:
         name = kind.storage.table
+        misplaced: list[pa.Table] = []
         if name in parameters.series:
             table, stored = parameters.series[name]
             rows = decoded.rows[name]
-            written[name] = store(FeedBatch(table, stored.fresh(rows), late_before_ns), Policy.APPEND), len(rows)
+            batch = FeedBatch(table, stored.fresh(rows), late_before_ns, misplaced.append)
+            written[name] = store(batch, Policy.APPEND), len(rows)
         if kind.late is not None and kind.late.storage.table in parameters.series:
             written[kind.late.storage.table] = _write_late_states(
-                parameters, kind, kind.late.storage.table, decoded.rows
+                parameters, kind, kind.late.storage.table, decoded.rows, misplaced
             )
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
     small = {name: rows for name, rows in decoded.rows.items() if name not in written}
@@ -107,12 +110,18 @@ def _decode_and_write(parameters: SinkParameters, records: pa.Table) -> SinkResu
 
 
 def _write_late_states(
-    parameters: SinkParameters, kind: Kind, name: str, rows: Mapping[str, pa.Table]
+    parameters: SinkParameters, kind: Kind, name: str, rows: Mapping[str, pa.Table], misplaced: Sequence[pa.Table]
 ) -> tuple[PendingWrite, int]:
-    """Write a kind's late states into their table."""
-    if name not in rows:
+    """Write a kind's late states into their table, and the misplaced ones, which its own table has refused."""
+    if name not in rows and not misplaced:
         return PendingWrite(), 0
     table, stored = parameters.series[name]
     timely_table, _ = parameters.series[kind.storage.table]
-    timely = FeedBatch(timely_table, rows[kind.storage.table])
-    return store(LateStateBatch(table, stored.fresh(rows[name]), timely), Policy.APPEND), len(rows[name])
+    timely = rows[kind.storage.table]
+    marked = rows.get(name, timely.slice(0, 0))
+    # Log offsets do not filter the misplaced states: a repeated micro-batch may be longer, and then refuse more.
+    late = pa.concat_tables([stored.fresh(marked), *misplaced])
+    if misplaced:
+        timely = timely.join(late.select(_KEY), list(_KEY), join_type="left anti")
+    batch = LateStateBatch(table, late, FeedBatch(timely_table, timely))
+    return store(batch, Policy.APPEND), len(marked) + sum(map(len, misplaced))

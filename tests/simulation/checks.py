@@ -346,8 +346,6 @@ def _is_unrevealed(world, market, trade):
 def _is_of_unseen_listing(world, market, trade):
     """A market was delisted before any of its trades was stored, and the exchange now answers that there were none."""
     unserved = len(market.trades) - len(market.served)
-    if trade.serial <= unserved and _is_inside(trade.time_ns, world.tables.fetched_without_rows[market.ticker]):
-        return True
     last = next((one.serial - 1 for one in market.trades[trade.serial : unserved] if one.trade_id == 1), unserved)
     return trade.serial <= unserved and all(row.amount > last for row in world.tables.rows[market.ticker].values())
 

@@ -20,7 +20,6 @@ class Delivery(NamedTuple):
     number: int
     read_ns: int
     process: object
-    is_clock_behind: bool
 
 
 def sequence_of(quote):
@@ -59,20 +58,20 @@ class DeliveryAudit:
         if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker, content):
             return
         number = content[2] if socket.kind == "tick" else content[0]
-        self._deliveries.append(Delivery(feed, number, now, socket.process, ingestor.host.offset < 0))
+        self._deliveries.append(Delivery(feed, number, now, socket.process))
 
     def violations(self, until_ns):
         """Yield what is wrong with the messages up to a time, and forget those."""
         due = [one for one in self._deliveries if one.read_ns < until_ns]
         del self._deliveries[: len(due)]
         stored = {feed: self._stored(feed) for feed in {one.feed for one in due}}
-        unplaceable = _deltas_without_book(due, stored) | _unconfirmed_quotes(due)
+        unplaceable = _deltas_without_book(due, stored)
         for one in due:
             if one.number in stored[one.feed]:
                 self.checked += 1
             elif (one.feed, one.number) in unplaceable:
                 continue
-            elif not self._is_forced_out(one) and not self._is_misplaced(one):
+            elif not self._is_forced_out(one):
                 yield f"kept: {one.feed} has dropped {one.number}, read at {(one.read_ns - START) / SECOND:.1f} s"
         for feed in sorted(stored):
             yield from self._unmarked(feed)
@@ -102,10 +101,6 @@ class DeliveryAudit:
             if delay > _TIMELY_MAX and row.timestamp == row.received_at and number - 1 in rows:
                 yield f"kept: {feed} has {row.sequence} without a mark, although it came {delay / SECOND:.1f} s late"
 
-    def _is_misplaced(self, delivery):
-        """A wrong clock has put a quote without a time into a newer run's span, so the sink took it for a copy."""
-        return delivery.is_clock_behind and delivery.number in self._world.tables.undated_copies[delivery.feed]
-
     def _is_forced_out(self, delivery):
         """Its process was killed before the log had it, or neither the log nor the disk could take it."""
         flushed_ns = delivery.read_ns + _UNFLUSHED
@@ -126,12 +121,6 @@ def _deltas_without_book(deliveries, stored):
         if number - 1 not in stored[feed] and (before not in deltas or before in found):
             found.add((feed, number))
     return found
-
-
-def _unconfirmed_quotes(deliveries):
-    """By a clock that is behind, a quote comes from the future. It is dropped unless the next one does so too."""
-    early = {(one.feed, one.number) for one in deliveries if one.is_clock_behind and one.feed.endswith("|quote")}
-    return {(feed, number) for feed, number in early if (feed, number + 1) not in early}
 
 
 def _can_store(attempt, socket, ticker, content):

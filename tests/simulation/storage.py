@@ -102,8 +102,6 @@ class Tables(MemoryTables):
     Attributes:
         listed, changed_ns: the markets by ticker, and when the status of each was last changed.
         rows, late: messages and late states by their number.
-        undated_copies: the sequences of the quotes without a time that were dropped as another run's.
-        fetched_without_rows: the ranges that a fetch has called complete before any trade of their market was stored.
         conflicts: numbers that two different trades were given.
     """
 
@@ -113,8 +111,6 @@ class Tables(MemoryTables):
         self.changed_ns = {}
         self.rows = defaultdict(dict)
         self.late = defaultdict(dict)
-        self.undated_copies = defaultdict(set)
-        self.fetched_without_rows = defaultdict(list)
         self.conflicts = []
         self.is_lagging = False
         self._times = defaultdict(list)
@@ -239,7 +235,7 @@ class Tables(MemoryTables):
             stored = self.rows[feed].values()
             return _table(name, [one for one in stored if within.start_ns <= one.timestamp < within.end_ns])
 
-        rows, contested = without_overlaps(
+        rows, contested, misplaced = without_overlaps(
             _table(name, messages),
             KINDS[name],
             read,
@@ -249,9 +245,8 @@ class Tables(MemoryTables):
         if contested:
             self._contested[feed] = contested
         kept = [messages[index] for index in rows["log_offset"].to_pylist()]
-        if name == "quote":
-            undated = {one.sequence for one in messages if one.timestamp == one.received_at}
-            self.undated_copies[feed] |= undated - {one.sequence for one in kept}
+        for index in () if misplaced is None else misplaced["log_offset"].to_pylist():
+            self.late[feed][messages[index].number] = messages[index]
         self._highest[feed] = max([highest, *map(_number, kept)])
         if feed in self._contested and messages[0].timestamp > self._contested[feed][ticker]:
             del self._contested[feed]
@@ -266,9 +261,6 @@ class Tables(MemoryTables):
         base = renumber_to_stored_series([message], _StoredTrades(self, message.ticker))
         refusal = ("REQUEST_CONFLICT", "of an earlier listing") if base is None else None
         if refusal is None:
-            if not self.rows[message.ticker]:
-                ranges = (Range(span["start_ns"], span["end_ns"]) for span in fetched_spans([message]))
-                self.fetched_without_rows[message.ticker] += ranges
             times = np.frombuffer(message.times, "<i8").tolist()
             amounts = np.frombuffer(message.amounts, "<i8").tolist()
             for number, (time_ns, amount) in enumerate(zip(times, amounts, strict=True), message.first_number):

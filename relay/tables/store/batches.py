@@ -39,11 +39,13 @@ class FeedBatch:
     Attributes:
         late_before_ns: rows before this time may already be stored from a file, under other numbers. With 0, rows
             are matched only by their numbers.
+        on_misplaced: is called with the rows that belong in the kind's table of late states instead, if there are any.
     """
 
     table: TableVersion
     rows: pa.Table
     late_before_ns: int = 0
+    on_misplaced: Callable[[pa.Table], None] | None = None
 
 
 @dataclass(frozen=True, slots=True)

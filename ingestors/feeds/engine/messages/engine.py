@@ -291,7 +291,8 @@ class MessageEngine:
         self._quiet.on_interrupted()
 
     def flush_late_state(self) -> None:
-        """Store the newest suppressed state as late, because this attempt will no longer publish it."""
+        """Store the newest state as late if it is suppressed or suspect, because this attempt ends."""
+        self.numbering.flush_suspect_messages()
         if self.staleness.suppressed is not None and not self.staleness.suppressed.number:
             self._replace_suppressed_state(None)
 

@@ -2,11 +2,12 @@
 
 A run of numbers starts near the wall clock in microseconds and counts up by one. Each interruption starts a new run. So
 consecutive numbers show that all which one subscription delivered is stored, and that time has the grade "received". A
-message that is not stored leaves a hole in the numbers, so the time around it is missing.
+state without a usable time is stored as late. It leaves a hole in the numbers, so the time around it is missing.
 """
 
 from __future__ import annotations
 
+from copy import copy
 from typing import Any
 
 from ingestors.feeds.engine.first_numbers import first_number
@@ -76,9 +77,7 @@ class Numbering:
         elif is_continued and self._has_clock_stepped_back(message, wall_ns):
             self.gap_count += 1
             self.newest_ns = message.timestamp
-            if not is_dated(message):
-                # The local clock was set back, so the message has no usable time.
-                self._late.append(message)
+            self._store_as_late(message)
         else:
             if is_continued and message.timestamp < self.newest_ns:
                 # The exchange's time has stepped back, or the message arrived on a faster connection than the previous
@@ -99,13 +98,20 @@ class Numbering:
         self._late.append(state)
 
     def resolve_suspect_messages(self, *, is_confirmed: bool) -> None:
-        """Store or drop the messages with suspect timestamps, now that the next one has confirmed or refuted them."""
+        """Store the messages with suspect timestamps, now that the next one has confirmed or refuted them."""
         if is_confirmed:
             for suspect in self._suspects:
                 self._queue_for_storage(suspect)
+            self._suspects.clear()
         elif self._suspects:
             self.gap_count += 1
-        self._suspects.clear()
+            self._store_suspects_as_late()
+
+    def flush_suspect_messages(self) -> None:
+        """Store the messages with suspect timestamps as late, because no other will follow. That ends their run."""
+        if self._suspects:
+            self.break_run()
+            self._store_suspects_as_late()
 
     def follow(self, last: Any, newest_ns: int) -> None:
         """Continue after messages that a lane or another attempt has numbered."""
@@ -119,10 +125,10 @@ class Numbering:
         self.breaks += 1
 
     def on_interrupted(self) -> None:
-        """End the run, and drop the messages with suspect timestamps, which can no longer be confirmed."""
+        """End the run, and store the messages with suspect timestamps as late, as nothing can confirm them now."""
         self.break_run()
         self._is_late_unbroken = False
-        self._suspects.clear()
+        self._store_suspects_as_late()
 
     def take_rows(self) -> list[Any]:
         """Return the messages to store since the last call."""
@@ -143,6 +149,17 @@ class Numbering:
 
     def _first_number(self, wall_ns: int) -> int:
         return max((self.last_number or 0) + 2, self._late_number + 2, first_number(wall_ns, self._attempt))
+
+    def _store_suspects_as_late(self) -> None:
+        for suspect in self._suspects:
+            self._store_as_late(suspect)
+        self._suspects.clear()
+
+    def _store_as_late(self, state: Any) -> None:
+        """Store a state under its time of receipt. A copy is stored, because the state may still be published."""
+        late = copy(state)
+        late.timestamp = late.received_at
+        self._late.append(late)
 
     def _queue_for_storage(self, message: Any) -> None:
         self._rows.append(message)

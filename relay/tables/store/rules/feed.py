@@ -46,19 +46,21 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
         return table.snapshot().read_many(tickers, within)
 
     rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns, contested=table.contested)
-    rows, contested = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
-    return _deduplicated(table, rows, PendingWrite(contested=contested))
+    found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
+    if found.misplaced is not None and batch.on_misplaced is not None:
+        batch.on_misplaced(found.misplaced)
+    return _deduplicated(table, found.rows, PendingWrite(contested=found.contested))
 
 
 def append_late_states(batch: LateStateBatch) -> MatchedRows:
     """Select the late states that are not stored, and that no other ingestor has received on time."""
     table = batch.table
     read_timely = batch.timely.table.snapshot().read_many
-    rows, contested = without_timely_copies(
+    found = without_timely_copies(
         batch.rows, batch.timely.rows, read_timely, highest=table.highest, contested=table.contested
     )
-    rows = without_blocked_rows(table.name, rows, table.metadata.properties)
-    return _deduplicated(table, rows, PendingWrite(contested=contested))
+    rows = without_blocked_rows(table.name, found.rows, table.metadata.properties)
+    return _deduplicated(table, rows, PendingWrite(contested=found.contested))
 
 
 def rematch_stale_batch(batch: StaleBatch) -> Iterator[MatchedRows]:

@@ -36,10 +36,13 @@ class DeduplicatedRows(NamedTuple):
 
     Attributes:
         contested: by ticker, the time up to which stored rows of other runs may duplicate rows of its newest run.
+        misplaced: the states without an exchange time that lie in another run's time, but are no proved copies. A
+            wrong clock may have put them there, so they belong in the table of late states.
     """
 
     rows: pa.Table
     contested: dict[str, int]
+    misplaced: pa.Table | None = None
 
 
 def without_overlaps(
@@ -66,15 +69,18 @@ def without_overlaps(
     stored = _read_possible_duplicates(offered, kind, read)
     stored_places = _indices_by_ticker(stored)
     is_kept = np.ones(len(rows), bool)
+    is_misplaced = np.zeros(len(rows), bool)
     reach = {}
     old = _Side(stored, kind)
     new = _Side(offered, kind)
     for ticker, own in _indices_by_ticker(offered).items():
         runs = _TickerRuns(kind, old, stored_places.get(ticker, own[:0]), new, own)
         is_kept[places[own]] = runs.resolve()
+        is_misplaced[places[own]] = runs.misplaced()
         if contested_ns := runs.overlap_until_ns(highest.get(ticker, 0)):
             reach[ticker] = contested_ns
-    return DeduplicatedRows(rows if is_kept.all() else rows.filter(is_kept), reach)
+    misplaced = rows.filter(is_misplaced) if kind.late is not None and is_misplaced.any() else None
+    return DeduplicatedRows(rows if is_kept.all() else rows.filter(is_kept), reach, misplaced)
 
 
 def interrupted_tickers(
@@ -160,6 +166,7 @@ class _TickerRuns:
         self._received = self._combined_column("received_ns")[self._firsts]
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
+        self._is_copy = np.zeros(len(numbers), bool)
         # One attempt skips a single number where its times step back. That does not start another run.
         starts = [0, *(np.flatnonzero(np.diff(numbers) > 2) + 1).tolist()]
         self._runs = [slice(*ends) for ends in zip(starts, [*starts[1:], len(numbers)], strict=True)]
@@ -169,7 +176,11 @@ class _TickerRuns:
         for run in reversed(self._runs):
             if not self._is_stored[run].all():
                 self._is_kept[run] = self._is_stored[run] | ~self._is_in_other_run(run)
-        return self._is_kept[self._inverse[len(self._sides[0][1]) :]]
+        return self._of_offered(self._is_kept)
+
+    def misplaced(self) -> Any:
+        """Return which offered rows :meth:`resolve` has left out only because of their time of receipt."""
+        return self._of_offered(~self._is_kept & ~self._is_copy & (self._times == self._received))
 
     def overlap_until_ns(self, highest: int) -> int:
         """Return the time up to which other runs may duplicate rows of the newest run; 0 if none overlaps it."""
@@ -194,8 +205,8 @@ class _TickerRuns:
                 is_in_other_run |= (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
                 if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:
                     is_in_other_run |= self._is_unmatchable(run, from_ns=last_ns)
-            is_in_other_run |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
-        return is_in_other_run
+            self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
+        return is_in_other_run | self._is_copy[run]
 
     def _may_lack(self, theirs: Any, run: slice) -> Any:
         """Return which rows of a run the rows of another may lack, although they span their time.
@@ -264,6 +275,9 @@ class _TickerRuns:
         parts = stored.content_keys(old[wanted[is_old]]), offered.content_keys(new[wanted[~is_old] - len(old)])
         contents = pa.concat_arrays(parts)
         return contents.take(np.argsort(np.argsort(~is_old, kind="stable")))
+
+    def _of_offered(self, by_number: Any) -> Any:
+        return by_number[self._inverse[len(self._sides[0][1]) :]]
 
     def _combined_column(self, name: str) -> Any:
         return np.concatenate([side.keys[name][places] for side, places in self._sides])

@@ -34,9 +34,12 @@ class Feed:
         self._world.log.append(QUOTE.log_topic, key=TICKER.encode(), value=value)
         self.sink.turn()
 
-    def sequences(self, kind):
+    def column(self, kind, name):
         with closing(open_tables(self.settings)) as tables:
-            return tables.snapshot(kind).read(TICKER, HOUR)["sequence"].to_pylist()
+            return tables.snapshot(kind).read(TICKER, HOUR)[name].to_pylist()
+
+    def sequences(self, kind):
+        return self.column(kind, "sequence")
 
 
 @pytest.fixture
@@ -87,6 +90,39 @@ def test_quotes_stay_whose_time_comes_again_after_the_clock_was_set_back(feed):
         quotes.append(Quote(ticker=TICKER, number=BASE_NS // 1_000 + sequence, sequence=sequence, **times))
     feed.store(encode_record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes]))
     assert sorted(feed.sequences(QUOTE)) == [1, 2, 4, 5]
+
+
+def undated(first_number, seconds_and_prices):
+    """Return Kraken's quotes of one run. They have neither an exchange time nor a sequence."""
+    return [
+        Quote(
+            ticker=TICKER,
+            number=BASE_NS // 1_000 + number,
+            bid_price=price,
+            bid_amount=1,
+            **dict.fromkeys(("timestamp", "received_at"), BASE_NS + second * SECOND),
+        ).SerializeToString()
+        for number, (second, price) in enumerate(seconds_and_prices, first_number)
+    ]
+
+
+def test_quotes_inside_the_time_of_a_newer_run_are_stored_once_as_late(feed):
+    before_step = undated(0, [(10, 1), (12, 2), (14, 3)])
+    after_step = undated(100, [(11, 4), (13, 5), (20, 6)])
+    for _ in range(2):
+        feed.store(encode_record_batch(QUOTE.type_id, [*before_step, *after_step]))
+        assert feed.column(QUOTE, "bid_price") == [1, 4, 5, 6]
+        assert feed.column(QUOTE.late, "bid_price") == [2, 3]
+        feed.sink.restart(is_killed=True)
+
+
+def test_a_quote_with_a_sequence_is_stored_as_late_only_if_the_newer_run_lacks_it(feed):
+    quotes = []
+    for number, sequence, second in ((100, 1, 10), (101, 2, 16), (0, 2, 11), (1, 3, 12)):
+        times = dict.fromkeys(("timestamp", "received_at"), BASE_NS + second * SECOND)
+        quotes.append(Quote(ticker=TICKER, number=BASE_NS // 1_000 + number, sequence=sequence, **times))
+    feed.store(encode_record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes]))
+    assert (feed.sequences(QUOTE), feed.sequences(QUOTE.late)) == ([1, 2], [3])
 
 
 def test_a_deletion_of_quotes_takes_them_too(feed):

@@ -6,7 +6,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
-from relay.model.evidence import CHECKED_NUMBER, COUNTED_NUMBERS, LOSS_NUMBER, Run, Span, find_consecutive_runs
+from relay.model.evidence import CHECKED_NUMBER, COUNTED_NUMBERS, LOSS_NUMBER, Run, Span, find_consecutive_runs, proved
 from relay.model.graded_time import GradedTime
 from relay.model.grades import Grade
 from relay.model.kinds.registry import BOOK, DERIVATIVE, QUOTE, TICK
@@ -43,6 +43,15 @@ def test_a_fetch_proves_no_time_before_the_first_id_of_a_relisted_market():
     runs = [Run(1_037, 1_040, 20, 30), Run(10**16 + 1, 10**16 + 7, 60, 80)]
     found = graded(TICK, "A/B.BINANCE", runs, [Span(0, 59, source="api")])
     assert found[:3] == [(0, 21, "received"), (21, 30, "proved"), (30, 59, "received")]
+
+
+def test_an_empty_fetch_is_refuted_by_a_stored_trade_inside_it():
+    second = 10**9
+    empty = Span(0, 100 * second, source="api")
+    before = [Range(0, 100 * second)]
+    assert proved([Run(37, 37, 50 * second, 50 * second)], [empty]) == []
+    assert proved([Run(37, 37, 100 * second - 1, 100 * second - 1)], [empty]) == before
+    assert proved([Run(10**15, 10**15, 50 * second, 50 * second)], [empty]) == before
 
 
 def test_a_better_grade_is_greater():

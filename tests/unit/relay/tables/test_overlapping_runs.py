@@ -46,9 +46,9 @@ class Sink:
     def take(self, *parts):
         highest = {TICKER: pc.max(self.rows[self.kind.storage.number]).as_py()} if len(self.rows) else {}
         offered = pa.concat_tables(parts)
-        rows, contested = without_overlaps(offered, self.kind, self._read, highest=highest, contested=self._contested)
-        self._contested |= contested
-        self.rows = pa.concat_tables([self.rows, rows])
+        found = without_overlaps(offered, self.kind, self._read, highest=highest, contested=self._contested)
+        self._contested |= found.contested
+        self.rows = pa.concat_tables([self.rows, found.rows])
 
     def sequences(self):
         return sorted(self.rows["sequence"].to_pylist())

@@ -1,5 +1,6 @@
 """A feed without consecutive ids: its ordering strategies, and the numbers that the evidence rule rests on."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -45,6 +46,27 @@ def test_the_old_first_state_of_a_new_connection_is_dropped_but_a_step_of_the_ex
     # One has waited for the old connection, and the other repeats the state of a quiet time.
     assert fault_of(bid(40, received_ns=SECOND), bid(0, received_ns=46 * SECOND)) == ""
     assert fault_of(bid(40, received_ns=6 * SECOND)) == "the exchange's time fell by more than 3 s"
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        lambda engine: engine.on_messages([bid(2, received_ns=5)], T0),
+        MessageEngine.on_interrupted,
+        MessageEngine.flush_late_state,
+    ],
+    ids=["refuted", "interrupted", "ended"],
+)
+def test_a_state_from_the_future_that_nothing_confirms_is_stored_as_late_under_its_time_of_receipt(end):
+    engine = MessageEngine(Latest, quiet_ns=SECOND)
+    engine.treat_messages_as_states()
+    [first, early], _ = engine.on_messages([bid(0, received_ns=5), bid(600, "2", received_ns=-599 * SECOND)], T0)
+    assert engine.numbering.take_late_states() == []
+    end(engine)
+    [late] = engine.numbering.take_late_states()
+    assert (late.bid, late.number, late.timestamp) == ("2", first.number + 1, T0 + SECOND)
+    assert early.timestamp == T0 + 600 * SECOND
+    assert "2" not in [row.bid for row in engine.take_rows()]
 
 
 class Deltas:
