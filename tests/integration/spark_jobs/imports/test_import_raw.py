@@ -34,7 +34,9 @@ from relay.model.scaled import from_scaled
 from relay.model.times import format_ns
 from relay.observability import Counters
 from relay.protocol.v1 import work_pb2
+from relay.tables.catalog import open_catalog
 from relay.tables.reader import open_tables
+from relay.tables.verify.marks import Finding, store_findings
 from relay.transport import new_context
 from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
@@ -363,6 +365,24 @@ async def test_trades_of_two_ingestors_are_filled_and_replaced_once(tmp_path, ou
     assert {
         (one.timestamp, Decimal(one.quote_amount).scaleb(-one.quote_decimals), one.sequence) for one in live
     } <= parsed
+
+
+@in_loop
+async def test_raw_messages_do_not_fill_trades_that_their_candle_has_refuted(tmp_path, ours):
+    ticker = "BTC/USDT:USDT.BYBIT"
+    async with SimulatedExchange() as server:
+        server.drive("bybit", "BTC/USDT:USDT", 50)
+        async with ingestor(server, tmp_path, ticker, ["tick"]) as feed:
+            await feed.flow(60)
+    rows = [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+    ours.store(TICK, table(TICK, ticker, rows))
+    whole = Range(rows[0]["time_ns"] + 1, rows[-1]["time_ns"])
+    lost = Range(rows[20]["time_ns"], rows[40]["time_ns"])
+    store_findings(open_catalog(ours.settings), [Finding(ticker, TICK.name, lost=[lost])])
+
+    again(ours, tmp_path, whole, "--fill", ticker=ticker)
+
+    assert missing(ours, whole, TICK) == [lost]
 
 
 def content(row, without=()):
