@@ -257,7 +257,7 @@ class BookEngine:
         if fetched is not None:
             # If no delta has followed the fetched snapshot for a while, apply the snapshot as current. If it may
             # predate the subscription, discard it instead, so that another is fetched.
-            if not is_valid and now_ns - fetched.received_ns >= _FIRST_DELTA_WAIT_NS:
+            if not is_valid and abs(now_ns - fetched.received_ns) >= _FIRST_DELTA_WAIT_NS:
                 self._fetched = None
                 if not self._schedule.is_fetch_interrupted and not self._may_lack_changes(fetched):
                     # Attribute the snapshot to the current connection. Otherwise a gap before the first delta would be

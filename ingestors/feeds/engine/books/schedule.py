@@ -93,7 +93,8 @@ class SnapshotSchedule:
 
     def take_action(self, now_ns: int, *, is_valid: bool) -> BookAction | None:
         """Return the snapshot request that is due, if any. After three failed fetches, that is a resubscription."""
-        if now_ns < self._due_ns:
+        # A longer wait than any back-off means that the clock has been set back.
+        if now_ns < self._due_ns <= now_ns + _RETRY_MAX_NS + SECOND_NS:
             return None
         if self._is_fetched and (is_valid or self._failures % 4 != 3):
             self.begin_fetch()

@@ -104,6 +104,12 @@ def test_after_three_failed_fetches_a_book_subscribes_again():
     assert actions == [BookAction.FETCH] * 3 + [BookAction.RESUBSCRIBE]
 
 
+def test_a_snapshot_does_not_wait_for_a_clock_that_was_set_back():
+    schedule = SnapshotSchedule(is_fetched=True)
+    schedule.on_connected(480 * S)
+    assert schedule.take_action(S, is_valid=False) is BookAction.FETCH
+
+
 def test_the_deltas_of_a_connection_that_is_ahead_wait_until_the_book_has_reached_them():
     replacement = ReplacementMessages()
     delta = BookChange("T", b"", b"", T0, T0, sequence=8, previous=7)
