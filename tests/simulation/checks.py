@@ -217,7 +217,7 @@ class LiveBookAudit:
             self._shown.pop(update.ticker, None)
         else:
             self._shown[update.ticker] = update.sequence, process
-            self._judge(update.ticker, update.sequence)
+            self._judge(update.ticker, update.sequence, process)
 
     def _on_heartbeat(self, ticker, body, process):
         """The SDK ends a book when another ingestor or a later attempt has the feed, and no book yet."""
@@ -233,15 +233,17 @@ class LiveBookAudit:
             if process.is_dead or process.is_paused or is_silent:
                 del self._shown[ticker]
             else:
-                self._judge(ticker, sequence)
+                self._judge(ticker, sequence, process)
 
-    def _judge(self, ticker, sequence):
+    def _judge(self, ticker, sequence, process):
         market = self._world.markets[ticker]
         while sequence + 1 in market.lost_sequences:
             sequence += 1
         now = self._world.scheduler.now
         age = now - market.books[sequence].time_ns if sequence < len(market.books) else 0
-        if _unnoticed_mutes(self._world, market, sequence + 1, now):
+        # A paused process cannot compare its book with a witness.
+        paused = sum(end - max(start, now - age) for start, end in process.pauses if end > now - age)
+        if _unnoticed_mutes(self._world, market, sequence + 1, now - paused):
             return
         if age > _STALE_MAX + self._world.scheduler.slack:
             self.violations.append(f"safety: at {_at(now)}, the current book of {ticker} is {age // MS} ms old")
