@@ -457,7 +457,7 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
             # The newer run gives the book of their shared instant. The older one's updates of it are still read.
             kept[-1] = replace(kept[-1], until_ns=run.first_ns - 1)
             kept.append(run)
-        elif run.start > kept[-1].start and run.until_ns >= kept[-1].until_ns:
+        elif (run.start > kept[-1].start and run.until_ns >= kept[-1].until_ns) or _resumes_and_outlasts(run, kept[-1]):
             before = kept.pop()
             end = before.index_at(run.first_ns)
             if end > before.start:
@@ -469,6 +469,14 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
         elif rest := _build_stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):
             kept.append(rest)
     return kept
+
+
+def _resumes_and_outlasts(run: Stretch, other: Stretch) -> bool:
+    """Return whether a run resumes after lost rows, and goes on long after the other has ended.
+
+    It must count from its checkpoint on, even if it is the older one, because its next may be five minutes away.
+    """
+    return run.page.value("kind", run.start) == "CHECKPOINT" and run.until_ns > other.until_ns + 3 * QUIET_NS
 
 
 def _has_ended(run: Stretch) -> bool:

@@ -94,6 +94,24 @@ def test_a_newer_run_that_ends_at_once_does_not_hide_the_run_that_goes_on(second
     assert book.bids[0].price == second // 10 * 10
 
 
+@pytest.mark.parametrize("newer_until", [30, 45])
+def test_an_older_run_that_resumes_after_dropped_rows_goes_on_when_the_newer_has_ended(newer_until):
+    steady = Recorder().snapshot(0, [[1, 1]])
+    ended = Recorder().snapshot(2, [[1, 1]])
+    for at in range(5, 120, 5):
+        steady.delta(at, [[at, 1]])
+        if at == 30:
+            steady.bodies.pop()
+            steady.journal.checkpoint()
+        if at <= newer_until:
+            ended.delta(at, [[at, 1]])
+    steady.bodies += ended.bodies
+    read = steady.read()
+    assert missing_of(read, Range(T0, T0 + 115 * S)) == []
+    for at in (10, 30, 40, 50, 110):
+        assert stored_books(read, [T0 + at * S])[0].bids[0].price == at
+
+
 def test_of_two_overlapping_runs_the_newer_counts_and_no_time_is_lost():
     old, new = Recorder().snapshot(0, [[1, 1]]), Recorder().snapshot(2.5, [[20, 1]])
     for second in range(1, 5):
