@@ -156,7 +156,8 @@ class Ingestor(NullSink, NullForwarder):
                 # A lane of trades measures the clocks' offset at the heartbeat, and Python at each trade.
                 one.ClearField("exchange_time_reached")
                 one.ClearField("quiet_until")
-        return found
+        # Late states have a batch of their own, so their place among the other rows follows the batches' sizes.
+        return sorted(found, key=lambda one: bool(getattr(one, "late_batch", b"")))
 
     def wall_ns(self):
         return self.start_ns + self.now_ns
