@@ -233,7 +233,8 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
 def _without_refuted_empty_fetches(spans: Iterable[Span], runs: Sequence[Run]) -> list[Span]:
     """Drop the spans in which an exchange's API had no trade with an id, although one is stored.
 
-    An exchange answers so for the time before it listed a market again.
+    An exchange answers so for the time before it listed a market again. The spans of trades with local numbers have no
+    ids either, but do contain rows. So do those of kinds such as funding, whose negative numbers form no runs.
     """
     if any(run.first in LOCAL_NUMBERS for run in runs):
         return list(spans)
