@@ -297,6 +297,8 @@ class OfflineMessages:
         self._is_in_run = False
 
     def _store_rows(self) -> None:
+        # Late states stay in the capture alone. Their gaps are in the import's report.
+        self._engine.numbering.take_late_states()
         for row in self._engine.take_rows():
             self._is_in_run = True
             self._store(row.SerializeToString())

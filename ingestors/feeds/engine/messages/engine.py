@@ -188,11 +188,12 @@ class MessageEngine:
         self._message_counter += 1
         ready: list[Any] = []
         frame: list[Any] = []
-        for message in messages:
+        for index, message in enumerate(messages):
             try:
                 ordered = self._order_message(message, is_new=are_new)
             except OutOfSequence as error:
                 self.on_interrupted()
+                self._store_unordered_states(messages[index:])
                 return ready, str(error) or "a message was out of sequence"
             if self.joiner.held is not None:
                 self._buffer_for_takeover(ordered)
@@ -328,6 +329,11 @@ class MessageEngine:
         if replaced is not None and not replaced.number:
             self.numbering.number_late_state(replaced)
         self.staleness.suppressed = state
+
+    def _store_unordered_states(self, messages: Sequence[Any]) -> None:
+        """Store states that are out of sequence as late. A shadow leaves that to the attempt that has the feed."""
+        if self.order.carries_states and self.joiner.held is None:
+            self.numbering.number_unordered_states(messages)
 
     def _order_message(self, message: Any, *, is_new: bool) -> Sequence[Any]:
         if (is_confirmed := self.order.check_time(message)) is not None:

@@ -97,6 +97,12 @@ class Numbering:
         state.number = self._late_number
         self._late.append(state)
 
+    def number_unordered_states(self, states: Sequence[Any]) -> None:
+        """Store states whose time or sequence has fallen as late, under their times of receipt."""
+        for state in states:
+            state.timestamp = state.received_at
+            self.number_late_state(state)
+
     def resolve_suspect_messages(self, *, is_confirmed: bool) -> None:
         """Store the messages with suspect timestamps, now that the next one has confirmed or refuted them."""
         if is_confirmed:

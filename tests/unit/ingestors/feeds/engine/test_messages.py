@@ -69,6 +69,28 @@ def test_a_state_from_the_future_that_nothing_confirms_is_stored_as_late_under_i
     assert "2" not in [row.bid for row in engine.take_rows()]
 
 
+def test_a_state_that_causes_a_new_subscription_is_stored_as_late_with_the_rest_of_its_frame():
+    engine = MessageEngine(Latest, quiet_ns=SECOND)
+    engine.treat_messages_as_states()
+    frame = [bid(9, "1", received_ns=5), bid(10, "2", received_ns=5)]
+    frame += [bid(2, "3", received_ns=9 * SECOND), bid(3, "4", received_ns=8 * SECOND)]
+    ready, fault = engine.on_messages(frame, T0)
+    assert ([one.bid for one in ready], fault) == (["1", "2"], "the exchange's time fell by more than 3 s")
+    late = engine.numbering.take_late_states()
+    assert [(one.bid, one.timestamp) for one in late] == [("3", T0 + 11 * SECOND), ("4", T0 + 11 * SECOND)]
+    [first], _ = engine.on_messages([bid(4, "5", received_ns=8 * SECOND)], T0)
+    assert [row.bid for row in engine.take_rows()] == ["1", "2", "5"]
+    assert ready[-1].number + 1 < late[0].number < late[1].number < first.number - 1
+
+
+def test_a_shadow_does_not_store_a_state_that_causes_a_new_subscription():
+    engine = MessageEngine(Latest, quiet_ns=SECOND)
+    engine.treat_messages_as_states()
+    engine.joiner.hold()
+    _, fault = engine.on_messages([bid(10, received_ns=5), bid(2, "3", received_ns=9 * SECOND)], T0)
+    assert (fault, engine.numbering.take_late_states()) == ("the exchange's time fell by more than 3 s", [])
+
+
 class Deltas:
     """Like a book: each message must continue the one before."""
 
