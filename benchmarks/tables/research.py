@@ -101,10 +101,12 @@ def run(*, quick: bool) -> Report:
             _join(report, client, files, rounds)
             _bars(report, client, files, rounds)
             _memory(report, settings)
+            if not quick:
+                # ClickHouse reads the tables' folders, so it must run before more markets are stored there.
+                _clickhouse(report, files, folder, rounds)
             _across(report, client, remote, where, quick=quick)
         measure_overview(report, folder / "overview", quick=quick)
         if not quick:
-            _clickhouse(report, files, folder, rounds)
             many_assets.measure(report, folder)
     return report
 
