@@ -444,6 +444,17 @@ def test_a_still_book_whose_snapshot_has_the_time_of_its_last_change_takes_its_f
     assert journal.levels is None
 
 
+def test_a_still_book_does_not_wait_for_a_clock_that_was_set_back_after_its_snapshot():
+    journal = BookJournal("T", store=lambda _: None)
+    engine = BookEngine(journal, (0, 0), is_fetched=True)
+    engine.on_connected(START_NS)
+    assert engine.on_timer(START_NS) is BookAction.FETCH
+    engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, START_NS, True, 10))
+    assert journal.levels is None
+    engine.on_timer(START_NS - 480 * S)
+    assert journal.sequence == 10
+
+
 def test_a_hole_before_the_first_delta_ends_a_quiet_book_at_once():
     kept = started(is_fetched=True)
     kept.engine.on_connection_assigned(ConnectionFreshness(0, connection=2))
