@@ -27,8 +27,8 @@ def unpack_source(folder: Path, commit: str) -> bool:
 def install_release(folder: Path, commit: str = RELEASE, *, with_accelerator: bool = False) -> dict[str, str] | None:
     """Install its Python packages; return the environment that selects them, or None if the clone lacks the commit.
 
-    It shares this checkout's dependencies. Without ``with_accelerator`` it shares the accelerator too, which is only
-    right for a release that uses no lanes for quotes and books.
+    It shares this checkout's dependencies. Without ``with_accelerator`` it shares the accelerator too, whose lanes an
+    older ingestor cannot use. So a release that records live needs its own.
     """
     source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent
     if not unpack_source(source, commit):

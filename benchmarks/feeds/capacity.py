@@ -112,7 +112,7 @@ def run(*, quick: bool) -> Report:
     report.ratio("memory_to_2_gib", sum(best.memory_mib.values()) / 2048, goal_max=1.0)
     report.notes["memory at the sustained rate, MiB"] = best.memory_mib
     with tempfile.TemporaryDirectory() as folder:
-        if (release := install_release(Path(folder))) is None:
+        if (release := install_release(Path(folder), with_accelerator=True)) is None:
             report.notes["release"] = f"not measured: this clone lacks commit {RELEASE}"
         else:
             with Contender("release", tickers, lambda path: path.start_platform(release)) as released:

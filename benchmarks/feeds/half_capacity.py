@@ -38,7 +38,7 @@ def run(*, quick: bool) -> Report:
         return report
     ours = _driver_us(report, "current", None, rate)
     with tempfile.TemporaryDirectory() as folder:
-        if (release := install_release(Path(folder))) is None:
+        if (release := install_release(Path(folder), with_accelerator=True)) is None:
             report.notes["release"] = f"not measured: this clone lacks commit {RELEASE}"
         else:
             report.ratio("driver_python_to_release", ours / _driver_us(report, "release", release, rate), goal_max=0.3)

@@ -27,7 +27,7 @@ def measure(report: Report, folder: Path, *, quick: bool) -> None:
     starts = 1 if quick else 3
     ours = _seconds(folder / "current", {}, _SETTINGS, starts)
     report.add("from relay up to the first stored row", seconds=round(ours, 1))
-    if (release := install_release(folder, _RELEASE)) is not None:
+    if (release := install_release(folder, _RELEASE, with_accelerator=True)) is not None:
         theirs = _seconds(folder / "release", release, {}, starts)
         report.add(f"the same with {_RELEASE}", seconds=round(theirs, 1))
         report.ratio(f"second start to {_RELEASE}", ours / theirs, goal_max=0.6)
