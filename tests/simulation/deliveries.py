@@ -40,6 +40,7 @@ class DeliveryAudit:
         self._deliveries = []
         self._delays = {}
         self._sequences = {}
+        self._last_quotes = {}
 
     def on_read(self, socket, ticker, content):
         """An ingestor has read a trade, a quote or a book's delta."""
@@ -58,6 +59,11 @@ class DeliveryAudit:
         if attempt is None or not attempt.feed.output.is_open or not _can_store(attempt, socket, ticker, content):
             return
         number = content[2] if socket.kind == "tick" else content[0]
+        if socket.kind == "quote":
+            # A new connection begins with the present quote. The attempt drops that repeat, even if the log refused it.
+            if self._last_quotes.get(feed) == (attempt, number):
+                return
+            self._last_quotes[feed] = attempt, number
         self._deliveries.append(Delivery(feed, number, now, socket.process))
 
     def violations(self, until_ns):
