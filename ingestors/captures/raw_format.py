@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import json
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -21,7 +22,13 @@ from ingestors.captures.recorded_side import RecordedSide
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.exchanges.trade_parsing import Scale
-from ingestors.feeds.engine.messages.silence import NO_SILENCE, RecordedSilence
+from ingestors.feeds.engine.messages.silence import (
+    BACKLOG_NS,
+    CLOSED_BY_EXCHANGE,
+    ENDED_WITHOUT_CLOSE,
+    NO_SILENCE,
+    RecordedSilence,
+)
 from ingestors.feeds.engine.ordering import InOrder, Rising
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Leave, Messages, Trades
 from relay.files.capture_lines import ANSWER, NOTE, SENT, CaptureLine, message_of
@@ -253,8 +260,10 @@ class _MessageReader(_FeedReader):
         self._book: OfflineBook | None = None
         self._stream = ""
         self._silence = NO_SILENCE
+        self._waiting: deque[tuple[CaptureLine, Mapping[str, Any]]] = deque()
 
     def begin(self, listing: Listing, side: RecordedSide, stream: str, time_ns: int) -> None:
+        self._take_waiting_lines()
         super().begin(listing, side, stream, time_ns)
         ordering = side.live.ordering
         self._messages.restart(InOrder if isinstance(ordering, BookSync | ConsecutiveIds | LocalNumbers) else ordering)
@@ -268,9 +277,26 @@ class _MessageReader(_FeedReader):
             self._book = self._open_book(BookJournal(self._ticker, store=lambda _: None))
             self._book.derive_quotes(self._ticker, lambda quote: self._on_messages([quote]), self._messages.interrupt)
 
+    def take(self, line: CaptureLine, note: Mapping[str, Any]) -> None:
+        """Parse each line once it is known whether the connection's end was read together with it.
+
+        After a short pause of the ingestor, the last messages have times of receipt at which the connection had already
+        ended. Without an exchange time, they would prove that time.
+        """
+        while self._waiting and abs(line.time_ns - self._waiting[0][0].time_ns) > BACKLOG_NS:
+            super().take(*self._waiting.popleft())
+        if note.get("ended", "").startswith((CLOSED_BY_EXCHANGE, ENDED_WITHOUT_CLOSE)):
+            self._silence = RecordedSilence(line.time_ns)
+        self._waiting.append((line, note))
+
     def end(self) -> None:
+        self._take_waiting_lines()
         for proved in self._merger.proved:
             self._sink.on_proved(self._ticker, self._kind, proved)
+
+    def _take_waiting_lines(self) -> None:
+        while self._waiting:
+            super().take(*self._waiting.popleft())
 
     def _merge(self, body: bytes) -> None:
         self._merger.add(KINDS[self._kind].message.FromString(body))

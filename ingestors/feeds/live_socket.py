@@ -18,6 +18,7 @@ from picows.url import WSParsedURL
 from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store
 from ingestors.exchanges.proxy import proxy_for
+from ingestors.feeds.engine.messages.silence import CLOSED_BY_EXCHANGE, ENDED_WITHOUT_CLOSE
 from ingestors.feeds.frame_splitter import FrameSplitter
 
 __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
@@ -114,7 +115,7 @@ class LiveSocket(WSListener):
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:  # noqa: ARG002 - the library's signature
         self._deliver_pending_messages()
-        self._owner.socket_ended(self._number, self._ending[:200] or "ended without a close frame (1006)")
+        self._owner.socket_ended(self._number, self._ending[:200] or f"{ENDED_WITHOUT_CLOSE} (1006)")
 
     def send_text(self, data: bytes) -> None:
         """Send a message."""
@@ -171,7 +172,7 @@ class LiveSocket(WSListener):
             self._on_fragment(transport, frame, received_ns)
         elif kind == WSMsgType.CLOSE:
             code = frame.get_close_code()
-            self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
+            self._ending = self._ending or f"{CLOSED_BY_EXCHANGE} with {code} {frame.get_close_reason() or ''}"
             transport.send_close(WSCloseCode.OK if code == WSCloseCode.NO_INFO else code)
             transport.disconnect()
         elif kind == WSMsgType.PONG and (payload := frame.get_payload_as_bytes()).isdigit():

@@ -150,7 +150,7 @@ class CopyBatch:
         missing: the parts that may be filled.
         on_disagreement: is called with the count, first time and description of rows on which the two sides differ.
         deleted: the deleted time in and near that range.
-        refuted: the time in which a check has shown that the stored rows are incomplete or late. It stays missing
+        refuted: the time in which a check or the feed has found the stored rows incomplete or late. It stays missing
             unless the source adds a row to it.
     """
 

@@ -105,8 +105,8 @@ def loss_marks(spans: pa.Table) -> pa.Table:
 
 
 def lost_ranges(spans: pa.Table) -> list[Range]:
-    """Return the time that the checks have marked as lost among one series' spans."""
-    marks = loss_marks(spans)
+    """Return the time that a check or the feed itself has marked as lost among one series' spans."""
+    marks = spans.filter(pc.field("last_number") == LOSS_NUMBER)
     return union(map(Range, marks["start_ns"].to_pylist(), marks["end_ns"].to_pylist()))
 
 

@@ -6,11 +6,15 @@ from typing import NamedTuple
 
 from relay.model.periods import SECOND_NS
 
-__all__ = ["NO_SILENCE", "SILENCE_NS", "RecordedSilence"]
+__all__ = ["BACKLOG_NS", "CLOSED_BY_EXCHANGE", "ENDED_WITHOUT_CLOSE", "NO_SILENCE", "SILENCE_NS", "RecordedSilence"]
 
 SILENCE_NS = 3 * SECOND_NS
 """After a longer silence, the next messages may have waited in the connection."""
-_BACKLOG_NS = SECOND_NS
+BACKLOG_NS = SECOND_NS
+"""Messages that have waited in a connection are read within this time."""
+CLOSED_BY_EXCHANGE = "closed by the exchange"
+ENDED_WITHOUT_CLOSE = "ended without a close frame"
+"""How the reason begins if the ingestor has not closed a connection itself. Raw messages store both texts."""
 
 
 class RecordedSilence(NamedTuple):
@@ -20,7 +24,7 @@ class RecordedSilence(NamedTuple):
 
     def may_be_late(self, received_ns: int) -> bool:
         """Return whether a message follows the silence so closely that it may be part of a backlog."""
-        return received_ns < self.end_ns + _BACKLOG_NS
+        return received_ns < self.end_ns + BACKLOG_NS
 
 
-NO_SILENCE = RecordedSilence(-_BACKLOG_NS)
+NO_SILENCE = RecordedSilence(-BACKLOG_NS)

@@ -292,6 +292,25 @@ def test_parsing_again_keeps_the_late_quotes_of_a_stall_and_proves_no_time_betwe
     assert counts == []
 
 
+@pytest.mark.parametrize(
+    ("reason", "expected"),
+    [
+        ("closed by the exchange with 1001 ", [[1, 2], [3], [4]]),
+        ("ended without a close frame (1006)", [[1, 2], [3], [4]]),
+        ("not needed any more", [[1, 2, 3, 4]]),
+    ],
+)
+def test_parsing_again_proves_no_time_with_quotes_that_were_read_with_their_connections_end(tmp_path, reason, expected):
+    def quote(seconds, sequence):
+        data = {"u": sequence, "s": "BTCUSDT", "b": "1", "B": str(sequence), "a": "2", "A": "1"}
+        return b"", seconds, {"stream": "btcusdt@bookTicker", "data": data}, ""
+
+    lines = [quote(1, 1), quote(2, 2), quote(4, 3), quote(4.001, 4), (NOTE, 4.002, {"ended": reason}, "")]
+    rows, _ = parsed_again(tmp_path, "BTC/USDT.BINANCE", "", "quote", lines)
+    runs = [[row.sequence for _, row in run] for _, run in groupby(enumerate(rows), lambda one: one[1].number - one[0])]
+    assert runs == expected
+
+
 def test_parsing_again_keeps_polled_open_interest_for_three_minutes_as_the_feed_does(tmp_path):
     def mark(seconds):
         time_ms = (1_750_000_000 + seconds) * 1_000 - 5

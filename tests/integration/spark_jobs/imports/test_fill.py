@@ -25,6 +25,9 @@ from relay.supervisor.folder.backup import back_up
 from relay.tables.catalog import open_catalog
 from relay.tables.commits import manifests
 from relay.tables.read import inventory
+from relay.tables.rows.loss_marks import loss_row
+from relay.tables.rows.spans import spans_table
+from relay.tables.schema import SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.rules import copy_books, copy_rows
 from relay.tables.verify.marks import Finding, store_findings
@@ -375,6 +378,19 @@ def test_time_that_a_check_has_refuted_is_filled_only_by_a_source_that_has_more(
     store_findings(open_catalog(ours.settings), [Finding(BYBIT, "quote", lost=[lost])])
     ours.fill(theirs.data)
     assert ours.missing() == ({} if has_lost_quote else {(BYBIT, "quote"): [lost]})
+
+
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_a_source_with_the_same_rows_does_not_fill_time_that_the_feed_has_marked_as_lost(ours, theirs, kind):
+    lost = Range(at(10), at(20))
+    for one in (ours, theirs):
+        one.store(kind, local_trades([range(40)]) if kind is TICK else recorded_quotes(range(40), is_dated=False))
+    writer = BulkWriter(ours.settings)
+    view = writer.view(SPANS_TABLE, BYBIT)
+    writer.commit(view, view.write(spans_table([loss_row(BYBIT, kind.name, lost, "pong")])))
+    assert ours.missing() == {(BYBIT, kind.name): [lost]}
+    ours.fill(theirs.data)
+    assert ours.missing() == {(BYBIT, kind.name): [lost]}
 
 
 def test_no_fill_makes_late_quotes_complete(ours, theirs):
