@@ -7,6 +7,7 @@ state without a usable time is stored as late. It leaves a hole in the numbers, 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from copy import copy
 from typing import Any
 
