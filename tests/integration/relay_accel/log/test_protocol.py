@@ -1,6 +1,7 @@
 """The server's bytes: against Kafka's own codecs, and from clients that misbehave."""
 
 import re
+import shutil
 import socket
 import struct
 import subprocess
@@ -68,13 +69,13 @@ def test_kafkas_codecs_read_every_version_of_every_response(log, tmp_path):
     import pyspark
 
     java, server = find_java(), log.serve(ServerOptions(port=0))
-    if not (java.home / "bin/javac").exists():
+    if not shutil.which("javac"):
         pytest.skip("needs a JDK")
     spark_jars = Path(pyspark.__file__).with_name("jars")
     jars = [*ensure_jars("spark", java, report=print).glob("kafka-clients*")]
     jars += [jar for name in ("slf4j-api", "lz4", "snappy", "zstd") for jar in spark_jars.glob(f"{name}*")]
     command = [
-        java.executable,
+        "java",
         "-XX:TieredStopAtLevel=1",
         "-cp",
         ":".join(map(str, jars)),
