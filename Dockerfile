@@ -1,6 +1,10 @@
 # Two images out of one file: `platform` (gateway, manager, ingestor, simulated exchange) and `spark` (the jobs, and all commands).
-# The base needs Python 3.11 with venv, nothing else; package indexes and certificates are whatever it is set up for.
-ARG BASE_IMAGE=python:3.11.16-slim-bookworm
+# The base needs Python 3.14 with venv, nothing else; package indexes and certificates are whatever it is set up for.
+ARG BASE_IMAGE=python:3.14.8-slim-bookworm
+# Only the toolchain is taken from this one. Debian's own Rust is too old for the accelerator.
+ARG RUST_IMAGE=rust:1.100.1-slim-bookworm
+
+FROM ${RUST_IMAGE} AS rust
 
 FROM ${BASE_IMAGE} AS runtime
 RUN groupadd --gid 10001 relay \
@@ -35,12 +39,14 @@ COPY . .
 RUN /build/tools/bin/python -m hatchling build -t wheel -d /build/wheels \
  && cd clients/python && /build/tools/bin/python -m hatchling build -t wheel -d /build/wheels
 
-# The accelerator, by the compiler of the base's own distribution: no further image is needed. It must be Rust 1.88 or later.
+# The accelerator is built on the base, so that it is linked to the base's C library.
 FROM installer AS accelerator
 RUN apt-get update -qq \
- && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends rustc-web cargo-web gcc libc6-dev >/dev/null \
- && rm -rf /var/lib/apt/lists/* \
- && { command -v cargo >/dev/null || ln -s "$(command -v cargo-web)" /usr/local/bin/cargo; }
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends gcc libc6-dev >/dev/null \
+ && rm -rf /var/lib/apt/lists/*
+COPY --from=rust /usr/local/rustup /usr/local/rustup
+COPY --from=rust /usr/local/cargo/bin /usr/local/cargo/bin
+ENV RUSTUP_HOME=/usr/local/rustup PATH=/usr/local/cargo/bin:$PATH
 RUN grep -o '^maturin==[^ ]*' requirements.lock | /build/tools/bin/uv pip install -q --python /build/tools/bin/python \
     --require-hashes --constraint requirements.lock --requirement -
 COPY accelerator accelerator

@@ -1,5 +1,6 @@
 # Market Relay. `make up` and `make test` do all the set-up themselves.
-PYTHON ?= python3
+PYTHON_VERSION := $(shell cat .python-version)
+PYTHON ?= python$(PYTHON_VERSION)
 VENV := .venv
 BIN := $(VENV)/bin
 ARGS ?=
@@ -9,7 +10,7 @@ MINUTES ?= 60
 RUN := $(BIN)/python -m tests.runner
 # Without the extra `tested`, which would hold every package at its old version, and without the
 # requirement of `wheel`, which only refuses later Pythons.
-RESOLVE := echo wheel | $(BIN)/uv pip compile --universal --no-annotate --no-header --python-version 3.11 \
+RESOLVE := echo wheel | $(BIN)/uv pip compile --universal --no-annotate --no-header --python-version $(PYTHON_VERSION) \
 	--excludes /dev/stdin --extra all pyproject.toml clients/python/pyproject.toml \
 	--no-emit-package market-relay --no-emit-package market-relay-client --no-emit-package relay-accel
 READY := $(VENV)/.ready
@@ -56,7 +57,7 @@ docs: $(READY)   ## regenerate the reference pages in docs/
 
 site: $(READY)   ## build the manual as a searchable site in build/site
 	@rm -rf build/manual && mkdir -p build/manual && git ls-files '*.md' 'docs/*.png' examples | tar -cT - | tar -xC build/manual
-	@cp docs/mkdocs.yml build && $(BIN)/uv tool run -q --python $(BIN)/python zensical@0.1.6 build --clean -f build/mkdocs.yml
+	@cp docs/mkdocs.yml build && $(BIN)/uv tool run -q --python $(BIN)/python zensical@0.1.9 build --clean -f build/mkdocs.yml
 
 dist:            ## build all wheels into dist/ (the accelerator's where Rust is installed); needs no set-up
 	@sh ./dist.sh "$(PYTHON)" "$(DIST)"
@@ -77,7 +78,7 @@ soak: $(READY)   ## search for faults with new seeds and long runs (make soak MI
 	@$(RUN) soak --minutes=$(MINUTES) $(ARGS)
 
 strength: $(READY) ## compare the tests of two commits by branch coverage and seeded mutations (make strength ARGS="OLD NEW")
-	@$(BIN)/uv run -q --no-project --python $(BIN)/python --with cosmic-ray==8.9.0 --with coverage==7.18.1 python tests/runner/strength.py $(ARGS)
+	@$(BIN)/uv run -q --no-project --python $(BIN)/python --with cosmic-ray==8.10.0 --with coverage==7.19.0 python tests/runner/strength.py $(ARGS)
 
 fuzz:            ## ten million mutated SBE messages, market messages, records, numbers and wire frames, a fiftieth of that of schemas (needs cargo; SBE_FUZZ_SEED, SBE_FUZZ_INPUTS)
 	@cd accelerator && SBE_FUZZ_INPUTS=$${SBE_FUZZ_INPUTS:-10000000} CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo test --release --locked -p relay-accel-codec --test fuzz --test fuzz_records --test fuzz_market --test wire_fuzz

@@ -10,7 +10,7 @@ packages=". clients/python"
 if command -v "${CARGO:-cargo}" >/dev/null 2>&1; then
     packages="$packages accelerator"
 else
-    echo "No cargo found, so the accelerator is left out. It needs Rust 1.88 or later."
+    echo "No cargo found, so the accelerator is left out. It needs Rust 1.100 or later."
 fi
 rm -f "$dist"/market_relay*.whl "$dist"/relay_accel-*.whl
 for package in $packages; do

@@ -22,7 +22,8 @@ x-confined: &confined
 x-build: &build
   context: .
   args:
-    BASE_IMAGE: ${BASE_IMAGE:-python:3.11.16-slim-bookworm}
+    BASE_IMAGE: ${BASE_IMAGE:-python:3.14.8-slim-bookworm}
+    RUST_IMAGE: ${RUST_IMAGE:-rust:1.100.1-slim-bookworm}
 
 x-platform: &platform
   <<: *confined

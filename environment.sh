@@ -5,28 +5,22 @@ set -eu
 python="$1"
 folder="$2"
 
-# The pinned packages have wheels for these only. Others would compile Arrow and pandas for minutes, and then fail.
-supported="CPython 3.11 to 3.14"
-is_supported() {
-    case "$1" in
-    "CPython 3.1"[1-4]) ;;
-    *) return 1 ;;
-    esac
-}
+# The version of .python-version. PyIceberg has no wheels for a later one.
+supported="CPython 3.14"
 describe() {
     "$1" -c 'import platform, sys, sysconfig
 build = " (free-threaded)" if sysconfig.get_config_var("Py_GIL_DISABLED") else ""
 print("%s %d.%d%s" % (platform.python_implementation(), sys.version_info[0], sys.version_info[1], build))' 2>/dev/null
 }
 
-if [ ! -f "$folder/pyvenv.cfg" ] || ! is_supported "$(describe "$folder/bin/python")"; then
+if [ ! -f "$folder/pyvenv.cfg" ] || [ "$(describe "$folder/bin/python")" != "$supported" ]; then
     found=$(describe "$python") || found=none
-    if ! is_supported "$found"; then
-        echo "expected $supported as '$python', found $found; install one, and name it as in: make PYTHON=python3.13" >&2
+    if [ "$found" != "$supported" ]; then
+        echo "expected $supported as '$python', found $found; install it, as with \`uv python install 3.14\`, or name it as in: make PYTHON=/path/to/python3.14" >&2
         exit 2
     fi
     if ! "$python" -c 'import venv, ensurepip' 2>/dev/null; then
-        echo "$found lacks the modules venv and ensurepip; on Debian: apt-get install python3-venv" >&2
+        echo "$found lacks the modules venv and ensurepip; on Debian: apt-get install python3.14-venv" >&2
         exit 2
     fi
     echo "creating the environment in $folder"
@@ -43,7 +37,7 @@ if ! "$folder/bin/uv" --version >/dev/null 2>&1; then
         rm -rf "$folder"/lib/*/site-packages/pip "$folder"/lib/*/site-packages/pip-*.dist-info
         "$folder/bin/python" -m ensurepip --default-pip >/dev/null
     fi
-    "$folder/bin/python" -m pip install -q --disable-pip-version-check --ignore-installed "uv==0.13.9" || {
+    "$folder/bin/python" -m pip install -q --disable-pip-version-check --ignore-installed "uv==0.14.0" || {
         echo "could not install uv; is the package index reachable? Run the same command again later" >&2
         exit 4
     }

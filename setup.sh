@@ -38,7 +38,7 @@ echo "installing the pinned dependencies (once)"
 # The accelerator is compiled where there is a compiler; nothing fetches one by itself.
 if ! command -v cargo >/dev/null 2>&1; then
     download
-    echo "No cargo found, so the platform uses plain sockets. Install Rust 1.88 or later, then run \`make accelerator\`."
+    echo "No cargo found, so the platform uses plain sockets. Install Rust 1.100 or later, then run \`make accelerator\`."
     exit 0
 fi
 echo "building the accelerator (once; a few minutes)"
@@ -58,6 +58,6 @@ if [ -n "$built" ]; then
     install --no-deps --reinstall "$wheels"/*.whl
 else
     tail -n 20 "$wheels/build.log" >&2
-    echo "could not build the accelerator: it needs Rust 1.88 or later and the crates of accelerator/Cargo.lock, found $(cargo --version 2>&1)" >&2
-    echo "The platform runs without it, on plain sockets. Install Rust 1.88 or later, then run \`make accelerator\`." >&2
+    echo "could not build the accelerator: it needs Rust 1.100 or later and the crates of accelerator/Cargo.lock, found $(cargo --version 2>&1)" >&2
+    echo "The platform runs without it, on plain sockets. Install Rust 1.100 or later, then run \`make accelerator\`." >&2
 fi

@@ -5,7 +5,7 @@ bin=$(cd "$1" && pwd)
 cd "$(dirname "$0")"
 
 if ! command -v cargo >/dev/null 2>&1; then
-    echo "no cargo: the accelerator was not checked; install Rust 1.88 or later"
+    echo "no cargo: the accelerator was not checked; install Rust 1.100 or later"
     exit 0
 fi
 cargo fmt --all --check

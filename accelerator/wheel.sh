@@ -5,7 +5,7 @@ bin=$(cd "$1" && pwd)
 cd "$(dirname "$0")"
 
 if ! command -v cargo >/dev/null 2>&1; then
-    echo "expected cargo (Rust 1.88 or later) to build wheels, found none" >&2
+    echo "expected cargo (Rust 1.100 or later) to build wheels, found none" >&2
     exit 2
 fi
 export MATURIN_NO_INSTALL_RUST=1

@@ -3,7 +3,7 @@
 x-build: &build
   context: ${STANDINS:?the folder with kafka-jars and weed; python -m tests.compose fills one}
   args:
-    BASE_IMAGE: ${BASE_IMAGE:-python:3.11.16-slim-bookworm}
+    BASE_IMAGE: ${BASE_IMAGE:-python:3.14.8-slim-bookworm}
 
 services:
   kafka:

@@ -19,7 +19,8 @@ services:
       context: .
       target: platform
       args:
-        BASE_IMAGE: ${BASE_IMAGE:-python:3.11.16-slim-bookworm}
+        BASE_IMAGE: ${BASE_IMAGE:-python:3.14.8-slim-bookworm}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.100.1-slim-bookworm}
     entrypoint: [sh, /setup/keys.sh]
     environment:
       <<: *environment

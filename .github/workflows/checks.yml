@@ -26,6 +26,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "26"
+      - run: rustup toolchain install 1.100 --component clippy,rustfmt && rustup default 1.100
       - name: Style, types and tests
         run: .ci/run --skip-missing

@@ -16,10 +16,14 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - name: The platform and the SDK
         run: make dist CARGO=none
       - name: The accelerator, for glibc 2.17 and later
         run: |
+          rustup default 1.100
           rustup target add aarch64-unknown-linux-gnu
           build/tools/bin/uv pip install --python build/tools/bin/python --constraint requirements.lock maturin ziglang
           sh accelerator/wheel.sh build/tools/bin
@@ -41,6 +45,9 @@ jobs:
         with:
           name: wheels
           path: dist
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.14"
       - name: Install, and fetch bars from the simulated exchange
         run: |
           python3 -m venv venv

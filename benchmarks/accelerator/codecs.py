@@ -128,7 +128,7 @@ def run(*, quick: bool) -> Report:
     """Measure the codecs, each kind in turns."""
     if importlib.util.find_spec("relay_accel") is None:
         raise RuntimeError(
-            "expected the accelerator, it is not built here; install Rust 1.88 or later, then `make clean`"
+            "expected the accelerator, it is not built here; install Rust 1.100 or later, then `make clean`"
         )
     report = Report(
         "codecs",

@@ -57,7 +57,7 @@ def compiled(folder: Path) -> Path | None:
     compiler, include = shutil.which("cc"), sysconfig.get_path("include")
     if compiler is None or not Path(include, "Python.h").exists():
         return None
-    optimised = [compiler, "-O3", "-std=gnu11", "-march=native"]
+    optimised = [compiler, "-O3", "-std=gnu23", "-march=native"]
     extension = folder / "rings_extension.so"
     subprocess.run([*optimised, str(HERE / "rings_floor.c"), "-o", str(folder / "rings_floor")], check=True)
     library = ["-shared", "-fPIC", f"-I{include}", str(HERE / "rings_extension.c"), "-o", str(extension)]
@@ -116,7 +116,7 @@ def run(*, quick: bool) -> Report:
     """Measure this library's rings, others' queues, and the floors under them, in turns."""
     if importlib.util.find_spec("relay_accel") is None:
         raise RuntimeError(
-            "expected the accelerator, it is not built here; install Rust 1.88 or later, then `make clean`"
+            "expected the accelerator, it is not built here; install Rust 1.100 or later, then `make clean`"
         )
     report = Report(
         "rings",

@@ -110,7 +110,10 @@ def _by_relay(market: _Market, engine: BookEngine, frames: _Frames) -> _Work:
 def _side(journal: BookJournal, *, is_ask: bool, depth: int = 10**6) -> list[list[float]]:
     if (levels := journal.levels) is None:
         raise RuntimeError(journal.reason)
-    return [list(map(float, map(from_scaled, level, levels.decimals))) for level in levels.side(is_ask, 0, depth)]
+    return [
+        list(map(float, map(from_scaled, level, levels.decimals, strict=False)))
+        for level in levels.side(is_ask, 0, depth)
+    ]
 
 
 def _by_ccxt(market: _Market, journal: BookJournal, frames: _Frames) -> _Work:

@@ -104,7 +104,7 @@ class _Track:
 
     def numbers(self, cycle: int, indexes: Array) -> Array:
         """Return the ids or sequences of messages."""
-        return FIRST_NUMBER + cycle * self._totals[indexes] + self._ranks[indexes]  # type: ignore[no-any-return]
+        return FIRST_NUMBER + cycle * self._totals[indexes] + self._ranks[indexes]
 
     def truth(self) -> list[int]:
         """Return the count and the checksum of all that was sent."""

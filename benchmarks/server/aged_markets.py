@@ -137,8 +137,8 @@ class Market:
     def _side(self, side: int, tops: Any, ends: int, chance: np.random.Generator) -> list[pa.ListArray]:
         """Return the prices and the amounts of a whole book, its updates, and its end."""
         width = self._activity.levels // 2
-        places = np.cumsum(chance.integers(1, 12, (len(tops), width)), axis=1)
-        places = (places - places[:, :1]).ravel()
+        distances = np.cumsum(chance.integers(1, 12, (len(tops), width)), axis=1)
+        places = (distances - distances[:, :1]).ravel()
         changed = np.where(chance.random(len(places)) < 0.75, chance.integers(1, 99_999, len(places)), 0)
         changed[::width] = tops
         held = np.flatnonzero(self._amounts[side])

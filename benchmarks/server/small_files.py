@@ -77,7 +77,7 @@ def measure(report: Report, folder: Path, *, quick: bool) -> None:
             report.add(f"{what}, CPU ms", **{name: statistics.median(own) * 1e3 for name, own in seconds.items()})
             for other, goal_max in (("0.4.0", goal), ("unchecked", 1.1)):
                 # Neighboring calls share the machine's speed, which varies by more than these goals allow.
-                ratios = map(operator.truediv, seconds["now"], seconds[other])
+                ratios = map(operator.truediv, seconds["now"], seconds[other], strict=False)
                 report.ratio(f"{what} to {other}", statistics.median(ratios), goal_max=goal_max)
 
 
@@ -120,7 +120,7 @@ def _with(rows: pa.Table, name: str, values: pa.Array) -> pa.Table:
 
 def _reads(client: Client, first_ns: int, last_ns: int, days: int) -> dict[str, Callable[[], object]]:
     whole: dict[str, Any] = {"start": first_ns, "end": last_ns + (days - 1) * DAY_NS, "unit": "ns"}
-    first_day = whole | {"end": last_ns}
+    first_day: dict[str, Any] = whole | {"end": last_ns}
     return {
         "trades": lambda: client.ticks(_TICKER, **whole).to_arrow(),
         "quotes": lambda: client.quotes(_TICKER, **whole).to_arrow(),

@@ -50,7 +50,7 @@ def write_books(folder: Path, start_ms: int, lines: int) -> Path:
             sizes = draw.integers(0, len(amounts), shape).tolist()
             block = []
             for number, (own_places, own_sizes) in enumerate(zip(places, sizes, strict=True), first):
-                sides = map(_side, prices, own_places, own_sizes, [amounts] * 2)
+                sides = map(_side, prices, own_places, own_sizes, [amounts] * 2, strict=False)
                 block.append(_line("delta", start_ms + number * STEP_MS, number + 1, list(sides)))
             text.write("".join(block).encode())
     return path

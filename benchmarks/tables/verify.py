@@ -359,8 +359,8 @@ def _simulated_day(folder: Path) -> TableSettings:
     lines = ["time,open,high,low,close,volume,quote_volume,buy_volume"]
     for minute, own in minutes.items():
         prices = [one["price"] for one in own]
-        volume = sum(one["amount"] for one in own)
-        value = sum(one["amount"] * one["price"] for one in own)
+        volume = sum((one["amount"] for one in own), Decimal(0))
+        value = sum((one["amount"] * one["price"] for one in own), Decimal(0))
         bought = sum((one["amount"] for one in own if one["taker_buy"]), Decimal(0))
         numbers = prices[0], max(prices), min(prices), prices[-1], volume, value, bought
         lines.append(",".join([str(minute * 60_000), *(f"{one.normalize():f}" for one in numbers)]))

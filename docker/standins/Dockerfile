@@ -1,6 +1,6 @@
 # The third-party services of docker-compose.yml from Debian packages, jars and SeaweedFS, for machines that can
 # pull no image. The context is a folder that tests/compose fills: kafka-jars/, weed, and the scripts beside this.
-ARG BASE_IMAGE=python:3.11.16-slim-bookworm
+ARG BASE_IMAGE=python:3.14.8-slim-bookworm
 
 FROM ${BASE_IMAGE} AS kafka
 RUN apt-get update -qq \

@@ -77,7 +77,7 @@ class RecordedSide:
             next(fetch(listing).__await__())
         except StopIteration as end:
             return cast("_T", end.value)
-        except (RelayError, ValueError, LookupError, TypeError):
+        except RelayError, ValueError, LookupError, TypeError:
             return None
         raise SettingsError("expected an adapter whose requests wait only for their host, found one that waits")
 

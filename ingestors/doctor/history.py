@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, FindingStatus, ok, unknown, warning, wrong
@@ -39,7 +39,6 @@ _ROWS = 60
 _PAST_ROWS = 48
 _PAGES_MAX = 20
 _PAGE_ROWS = 1_000
-T = TypeVar("T")
 
 
 def check_clock_offset(before_ns: int, server_ns: int, after_ns: int) -> FindingStatus:
@@ -220,7 +219,7 @@ class HistoryChecks:
         return None
 
 
-def _call_without_retry(ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
+def _call_without_retry[T](ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
     return ask()
 
 

@@ -116,7 +116,7 @@ async def _fetch_cert_issuer_and_date(origin: str, proxy_url: str) -> tuple[str,
             if tls is None or origin.startswith("http:"):
                 return ", without TLS", date_ns
             names = dict(pair for part in tls.getpeercert()["issuer"] for pair in part)
-    except (httpx.HTTPError, OSError):
+    except httpx.HTTPError, OSError:
         return "", None
     issuer = " ".join(filter(None, map(names.get, ("organizationName", "commonName"))))
     return f", certificate issued by {issuer}", date_ns

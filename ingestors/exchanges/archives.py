@@ -51,7 +51,7 @@ class FileArchive(Protocol):
     def trade_files(self, listing: Listing, within: Range, *, now_ns: int) -> Sequence[ArchiveFile]:
         """Return the files that are worth downloading for a range, ascending."""
 
-    def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns, None]:
+    def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns]:
         """Yield a file's trades in file order.
 
         Raises:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any, Generic, NamedTuple, Protocol, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 import httpx
 
@@ -18,7 +18,7 @@ from ingestors.exchanges.message_layout import MessageLayout
 from ingestors.exchanges.past.port import PastSource
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.port import ExchangeAdapter
-from ingestors.exchanges.settings import ExchangeConfig, SettingsT
+from ingestors.exchanges.settings import ExchangeConfig, ExchangeSettings
 from ingestors.exchanges.snapshot_turns import SnapshotTurns
 from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from ingestors.feeds.engine.connections.commands import LiveProtocol
@@ -50,7 +50,7 @@ __all__ = [
 
 
 @dataclass(frozen=True)
-class AdapterContext(Generic[SettingsT]):
+class AdapterContext[SettingsT: ExchangeSettings]:
     """The settings and services from which an adapter is built; ``transport`` replaces the network in tests."""
 
     config: ExchangeConfig[SettingsT]
@@ -241,7 +241,7 @@ class LiveSide(NamedTuple):
 
 
 @dataclass(frozen=True)
-class ExchangeDefinition(Generic[SettingsT]):
+class ExchangeDefinition[SettingsT: ExchangeSettings]:
     """The ``DEFINITION`` of an exchange's package.
 
     Attributes:

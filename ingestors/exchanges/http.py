@@ -276,7 +276,7 @@ def transport_for(url: str, proxy_url: str) -> httpx.AsyncHTTPTransport:
         is_secure = proxy is not None and proxy.startswith("https")
         through = httpx.Proxy(proxy, ssl_context=trust_store() if is_secure else None) if proxy else None
         return httpx.AsyncHTTPTransport(proxy=through, verify=trust_store())
-    except (ImportError, ValueError, httpx.InvalidURL):
+    except ImportError, ValueError, httpx.InvalidURL:
         if proxy is None:
             raise
         raise unusable_proxy(proxy) from None

@@ -85,7 +85,7 @@ class Listings(dict[str, Listing]):
                 listing = read(entry)
             except LeftOutError as error:
                 self.reasons[name] = str(error)
-            except (PeerError, LookupError, TypeError, AttributeError, ValueError, ArithmeticError):
+            except PeerError, LookupError, TypeError, AttributeError, ValueError, ArithmeticError:
                 self.reasons[name] = "unreadable"
             else:
                 self._add(name, listing)

@@ -159,7 +159,7 @@ def read_trades(
 def _time_or_none(row: object, read_ns: Callable[[Any], int]) -> int | None:
     try:
         return read_ns(row)
-    except (PeerError, LookupError, TypeError):
+    except PeerError, LookupError, TypeError:
         return None
 
 

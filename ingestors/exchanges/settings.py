@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import ClassVar, Generic, Literal, Self, TypeVar
+from typing import ClassVar, Literal, Self, TypeVar
 from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict
@@ -41,7 +41,7 @@ SettingsT = TypeVar("SettingsT", bound=ExchangeSettings)
 
 
 @dataclass(frozen=True)
-class ExchangeConfig(Generic[SettingsT]):
+class ExchangeConfig[SettingsT: ExchangeSettings]:
     """The ingestor's settings as they apply to one exchange."""
 
     name: str

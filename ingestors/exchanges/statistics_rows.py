@@ -25,7 +25,9 @@ def by_native_symbol(listings: Mapping[str, Listing]) -> Mapping[str, Listing]:
     return {listing.native_symbol: listing for listing in listings.values()}
 
 
-def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Listing], read: Read[R]) -> StatisticsPage:
+def read_statistics[R](
+    entries: Iterable[tuple[str, R]], listings: Mapping[str, Listing], read: Read[R]
+) -> StatisticsPage:
     """Read entries one by one. One that does not parse or has no listed market is counted and skipped.
 
     Args:
@@ -41,7 +43,7 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
                 raise PeerError(f"{symbol} is not listed")
             if listing.status is not ListingStatus.DELISTED:
                 rows.append(_require_non_negative(read(entry, listing)))
-        except (PeerError, LookupError, TypeError, AttributeError, ArithmeticError):
+        except PeerError, LookupError, TypeError, AttributeError, ArithmeticError:
             bad_count += 1
     # Drop stale rows: markets that have stopped trading stay in the response with their last day's numbers.
     active = {listing.ticker for listing in listings.values() if listing.status is ListingStatus.ACTIVE}

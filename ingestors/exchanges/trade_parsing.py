@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from decimal import Decimal
 from functools import lru_cache
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -48,7 +48,6 @@ _EXPONENT = re.compile(r"([0-9]+)(?:\.([0-9]+))?[eE]([+-]?[0-9]{1,2})", re.ASCII
 _POWERS: tuple[int, ...] = tuple(10**n for n in range(64))
 _EXCERPT_LENGTH = 120
 
-T = TypeVar("T")
 SequenceNumber = Annotated[int, msgspec.Meta(ge=0, le=INT64_MAX)]
 
 
@@ -230,7 +229,7 @@ def make_unnumbered(
     return LiveTrade(time_ns // 1_000, time_ns, *numbers, taker_buy, received_ns, sequence, *ids, is_block)
 
 
-def decoded_each(
+def decoded_each[T](
     raws: Iterable[msgspec.Raw], decoder: msgspec.json.Decoder[T], *, ticker: str, bad: list[BadMessage]
 ) -> list[T]:
     """Decode the rows of a message that failed as a whole one by one, and append the failures to ``bad``."""

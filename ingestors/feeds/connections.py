@@ -584,7 +584,7 @@ class LiveConnections:
             self._counters.add(f"{self._prefix}.polls")
             try:
                 found = await fetch_latest(listing)
-            except (RelayError, LookupError, TypeError):
+            except RelayError, LookupError, TypeError:
                 self._counters.add(f"{self._prefix}.polls.failed")
                 self._plan.on_poll_failed(ticker)
             else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -19,7 +19,6 @@ __all__ = ["SegmentFailure", "fetch_from_all_segments"]
 _LOG = structlog.get_logger(__name__)
 _SEGMENT_NS = 5 * 10**9
 _SEGMENT_MAX_NS = 40 * 10**9
-T = TypeVar("T")
 
 
 class SegmentFailure(NamedTuple):
@@ -29,7 +28,7 @@ class SegmentFailure(NamedTuple):
     notice: str
 
 
-async def fetch_from_all_segments(
+async def fetch_from_all_segments[T](
     exchange: Exchange, ask: RetryingCaller, fetch: Callable[[Exchange, RetryingCaller], Awaitable[T]]
 ) -> tuple[list[tuple[Exchange, T]], list[SegmentFailure]]:
     """Return each segment's answer, and the failures of the secondary segments, which get one short try.
@@ -56,5 +55,5 @@ async def fetch_from_all_segments(
     return found, failures
 
 
-def _call_without_retry(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+def _call_without_retry[T](ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
     return ask()

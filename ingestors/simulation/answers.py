@@ -115,7 +115,7 @@ def json_answer(value: object, *, status: int = 200, headers: Mapping[str, str] 
     return RestResponse(status, msgspec.json.encode(value), headers or {})
 
 
-def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
+def bent[RowT: (Candle, SimulatedTrade)](rows: list[RowT], call: RestRequest) -> list[RowT]:
     """Return the rows with the call's row faults applied: emptied, with a gap, off the grid, or repeated."""
     for fault in call.faults:
         if fault.kind == FaultKind.EMPTY:
@@ -129,7 +129,7 @@ def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
     return rows
 
 
-def _drop_rows_for_fault(rows: list[RowT], fault: HttpFault) -> list[RowT]:
+def _drop_rows_for_fault[RowT: (Candle, SimulatedTrade)](rows: list[RowT], fault: HttpFault) -> list[RowT]:
     if fault.start_ns is None or fault.end_ns is None:
         third = max(len(rows) // 3, 1)
         return rows[:third] + rows[2 * third :]
@@ -140,5 +140,5 @@ def _time_ns(row: Candle | SimulatedTrade) -> int:
     return row.start_ns if isinstance(row, Candle) else row.time_ns
 
 
-def _shifted_off_grid(row: RowT) -> RowT:
+def _shifted_off_grid[RowT: (Candle, SimulatedTrade)](row: RowT) -> RowT:
     return replace(row, start_ns=row.start_ns + OFF_GRID_NS) if isinstance(row, Candle) else row

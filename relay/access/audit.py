@@ -94,7 +94,7 @@ class AuditLog:
                     except ValueError:
                         entry = {"action": "torn", "detail": f"line {number} of {path.name} is cut short"}
                         is_intact = line.startswith(b"{")
-                    except (KeyError, TypeError, AttributeError):
+                    except KeyError, TypeError, AttributeError:
                         is_intact = False
                     if not is_intact:
                         raise StorageError(f"the audit log was altered at or just before line {number} of {path}")

@@ -95,7 +95,7 @@ class KeysFolder:
             lock_file(lock)
             table = self._parse(self._read())
             now_ns = time.time_ns()
-            values = table.model_dump() | {"version": table.version + 1}
+            values: dict[str, Any] = table.model_dump() | {"version": table.version + 1}
             for name, user in table.users.items():
                 values["users"][name]["tokens"] = {n: one for n, one in user.tokens.items() if one.is_valid(now_ns)}
             yield values["users"]

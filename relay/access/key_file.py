@@ -59,7 +59,7 @@ class KeyFile:
                 and re.fullmatch("[0-9a-f]{15}", key.mark)
                 and all(isinstance(text, str) for text in (key.name, key.host, key.password))
             )
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             is_valid = False
         if not is_valid:
             raise SettingsError(f"{path} is not a complete key file of format 1; get one from `relay keys add`")

@@ -110,8 +110,8 @@ def _run_check(check: Callable[[], list[_Finding]]) -> list[_Finding]:
 
 def _check_python() -> list[_Finding]:
     found = ".".join(map(str, sys.version_info[:3]))
-    state = "ok" if (3, 11) <= sys.version_info < (3, 15) else "wrong"
-    return [_Finding("python", state, f"{found} at {sys.executable} (3.11 to 3.14)")]
+    state = "ok" if sys.version_info[:2] == (3, 14) else "wrong"
+    return [_Finding("python", state, f"{found} at {sys.executable} (needs 3.14)")]
 
 
 def _check_zeromq() -> list[_Finding]:

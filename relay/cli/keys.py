@@ -58,7 +58,7 @@ def _open_admin(folder: Path | None, data: Path | None) -> Admin:
         resolve_data_folder(settings, data)
     try:
         login = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         login = str(os.getuid())
     return Admin(KeysFolder(settings.keys_path()), f"shell:{login}")
 

@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from pydantic import Field, ValidationError, field_validator, model_validator
 from pydantic_core import ErrorDetails
@@ -84,10 +84,7 @@ class ApplicationSettings(BaseSettings):
         return init_settings, secrets, EnvironmentSource(settings_cls), InitSettingsSource(settings_cls, table)
 
 
-SettingsT = TypeVar("SettingsT", bound=ApplicationSettings)
-
-
-def load_settings(
+def load_settings[SettingsT: ApplicationSettings](
     model: type[SettingsT], *, overrides: Mapping[str, Any] | None = None, config_file: Path | None = None
 ) -> SettingsT:
     """Read the settings of one application.

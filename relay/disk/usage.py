@@ -159,7 +159,7 @@ def read_budget(folder: Path) -> Budget | None:
         found = json.loads((folder / _BUDGET_FILE).read_text())
         # Read only known fields: after `relay restart`, the supervisor may run another release than this process.
         return Budget(**{field.name: found[field.name] for field in fields(Budget)})
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 
@@ -225,7 +225,7 @@ def _load_recent_samples(folder: Path, now_s: float) -> list[_Sample]:
     try:
         rows = json.loads(_samples_path(folder).read_text())
         samples = [_Sample(float(at_s), float(room), dict(*sizes)) for at_s, room, *sizes in rows]
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return []
     return [one for one in samples if 0 <= now_s - one.at_s <= _WINDOW_S]
 

@@ -69,7 +69,7 @@ def _from_bytes_literal(text: bytes) -> bytes:
     """Return a binary frame that cryptofeed has written as Python prints it, such as ``b'{"ty":"trade"}'``."""
     try:
         data = ast.literal_eval(text.decode("ascii").strip())
-    except (ValueError, SyntaxError, RecursionError, MemoryError):
+    except ValueError, SyntaxError, RecursionError, MemoryError:
         return text
     return encode_message_line(data) if isinstance(data, bytes) else text
 
@@ -82,7 +82,7 @@ def encode_message_line(data: bytes) -> bytes:
         return b'%b%b"' % (_BINARY, base64.b64encode(data))
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return json.dumps(text).encode()
     return data.replace(b"\r", b" ").replace(b"\n", b" ")
 

@@ -101,7 +101,7 @@ def is_capture(path: Path) -> bool:
     except FileNotFoundError:
         # Treat a missing .gz file as a capture, so that the error says it is missing instead of asking for --ticker.
         return path.suffix == ".gz"
-    except (OSError, EOFError, zlib.error, zipfile.BadZipFile, SettingsError):
+    except OSError, EOFError, zlib.error, zipfile.BadZipFile, SettingsError:
         return False
     return _FIRST_LINE.match(head) is not None or is_collector_file(head)
 

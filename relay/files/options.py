@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, fields
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 __all__ = ["ReadOptions", "add_read_options"]
 
-F = TypeVar("F", bound=Callable[..., Any])
 _HELP = {
     "timezone": "Zone of times without one, such as UTC, Europe/Berlin or +02:00.",
     "layout": "Name of a known layout, such as kraken-ohlcvt; an unknown name lists them all.",
@@ -56,7 +55,7 @@ class ReadOptions:
         return [f"{_field_to_cli_flag(name)}={getattr(self, name)}" for name in _HELP if getattr(self, name)]
 
 
-def add_read_options(command: F) -> F:
+def add_read_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options to a command."""
     for name, text in reversed(_HELP.items()):
         command = click.option(_field_to_cli_flag(name), help=text)(command)

@@ -577,5 +577,5 @@ class MarketFile:
 def _non_null_cell_texts(cells: pa.Array, header: str = "") -> list[str]:
     try:
         return [cell for cell in clean_text_cells(cells).drop_null().to_pylist() if cell != header]
-    except (pa.ArrowNotImplementedError, pa.ArrowInvalid):
+    except pa.ArrowNotImplementedError, pa.ArrowInvalid:
         return []

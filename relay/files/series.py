@@ -234,4 +234,4 @@ def _merge_into_ranges(starts: Any, ends: Any) -> list[Range]:
     if not len(starts):
         return []
     cuts = np.flatnonzero(starts[1:] > ends[:-1])
-    return list(map(Range, starts[np.append(0, cuts + 1)].tolist(), ends[np.append(cuts, -1)].tolist()))
+    return list(map(Range, starts[np.append(0, cuts + 1)].tolist(), ends[np.append(cuts, -1)].tolist(), strict=True))

@@ -19,7 +19,7 @@ def require_accelerator() -> None:
         import relay_accel.log  # noqa: F401
     except ImportError as error:
         raise SettingsError(
-            f"the embedded event log needs the accelerator ({error}); install Rust 1.88 or later and run "
+            f"the embedded event log needs the accelerator ({error}); install Rust 1.100 or later and run "
             "`make accelerator`, or use Kafka"
         ) from error
 

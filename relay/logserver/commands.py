@@ -137,7 +137,7 @@ def _print_rows(columns: Sequence[str], rows: Iterable[Sequence[object]], as_jso
     lines = [["-" if cell is None else _escape_unprintable(str(cell)) for cell in row] for row in (columns, *rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
-        click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
+        click.echo("  ".join(map(str.ljust, line, widths, strict=False)).rstrip())
 
 
 @command.command()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import structlog
 from google.protobuf.message import Message
@@ -24,7 +23,6 @@ from relay.protocol.v1.user_event_pb2 import EventAck, InboxPage, InboxQuery, Pr
 
 __all__ = ["Inbox"]
 
-T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 _TYPES = {bytes([one]) for one in (UserEventId.USER_EVENT, UserEventId.INBOX_QUERY, UserEventId.PRODUCER_HELLO)}
 _PEERS_MAX = 64
@@ -188,7 +186,7 @@ class Inbox:
             self._reply(SendReply(route, InboxPage(user_id=user)))
 
 
-def _renew_lease(leases: dict[str, dict[T, int]], user: str, peer: T, now_ns: int) -> bool:
+def _renew_lease[T](leases: dict[str, dict[T, int]], user: str, peer: T, now_ns: int) -> bool:
     """Extend a lease, and return whether it is new."""
     peers = leases.setdefault(user, {}) if user in leases or len(leases) < _USERS_MAX else {}
     before = len(peers)
@@ -197,6 +195,6 @@ def _renew_lease(leases: dict[str, dict[T, int]], user: str, peer: T, now_ns: in
     return len(peers) > before
 
 
-def _unexpired_leases(leases: dict[str, dict[T, int]], now_ns: int) -> dict[str, dict[T, int]]:
+def _unexpired_leases[T](leases: dict[str, dict[T, int]], now_ns: int) -> dict[str, dict[T, int]]:
     kept = {user: {peer: end for peer, end in peers.items() if end > now_ns} for user, peers in leases.items()}
     return {user: peers for user, peers in kept.items() if peers}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import fields
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import DecodeError
 
@@ -34,7 +34,6 @@ __all__ = [
     "encode_request",
 ]
 
-T = TypeVar("T")
 # dataclasses.asdict would deep-copy every value while a request waits for its acknowledgement.
 _encode = json.JSONEncoder(
     separators=(",", ":"), default=lambda value: {name: getattr(value, name) for name in value.__dataclass_fields__}
@@ -56,19 +55,15 @@ def decode_job(text: str) -> Job:
     """Return the job of a text."""
     values: dict[str, Any] = json.loads(text)
     assignment = values["assignment"]
-    return _type_checked(
-        Job(
-            **values
-            | _decode_kind_fields(values["kind"])
-            | {
-                "state": JobState(values["state"]),
-                "fetch": Range(**values["fetch"]),
-                "stored": tuple(Range(**r) for r in values["stored"]),
-                "logged": tuple(Range(**r) for r in values["logged"]),
-                "assignment": Assignment(**assignment) if assignment else None,
-            }
-        )
-    )
+    values |= _decode_kind_fields(values["kind"])
+    values |= {
+        "state": JobState(values["state"]),
+        "fetch": Range(**values["fetch"]),
+        "stored": tuple(Range(**r) for r in values["stored"]),
+        "logged": tuple(Range(**r) for r in values["logged"]),
+        "assignment": Assignment(**assignment) if assignment else None,
+    }
+    return _type_checked(Job(**values))
 
 
 def encode_request(request: HistoryRequest) -> str:
@@ -105,15 +100,9 @@ def decode_realtime(text: str) -> RealtimeJob:
     """Return the live job of a text."""
     values: dict[str, Any] = json.loads(text)
     assignment = values["assignment"]
-    return _type_checked(
-        RealtimeJob(
-            **values
-            | {
-                "state": RealtimeState(values["state"]),
-                "assignment": Assignment(**assignment) if assignment else None,
-            }
-        )
-    )
+    values["state"] = RealtimeState(values["state"])
+    values["assignment"] = Assignment(**assignment) if assignment else None
+    return _type_checked(RealtimeJob(**values))
 
 
 def decode_trigger(trigger_id: str, definition: bytes, registered_ns: int, state: str, ended_ns: int) -> StoredTrigger:
@@ -135,7 +124,7 @@ def _fields_except(value: Job | HistoryRequest | RealtimeJob, names: tuple[str, 
     return {name: getattr(value, name) for name in value.__dataclass_fields__ if name not in names}
 
 
-def _type_checked(value: T) -> T:
+def _type_checked[T](value: T) -> T:
     """Return the value, or raise ValueError if an int, str or bool field holds another type."""
     for field in fields(value):  # type: ignore[arg-type]
         expected = {"int": int, "str": str, "bool": bool}.get(str(field.type))

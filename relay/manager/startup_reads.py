@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
 
 import structlog
 
@@ -16,12 +15,11 @@ from relay.model.periods import SECOND_NS
 
 __all__ = ["StartupRead", "last_trigger_events"]
 
-T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 _RETRY_NS = 5 * SECOND_NS
 
 
-class StartupRead(Generic[T]):
+class StartupRead[T]:
     """Runs ``work`` on a worker until it succeeds, then calls ``done``; each failure is logged as ``failure_event``."""
 
     def __init__(

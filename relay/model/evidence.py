@@ -127,7 +127,7 @@ def find_consecutive_runs(rows: pa.Table | pa.RecordBatch, number: str = "trade_
     firsts = np.append(0, ends + 1)
     lasts = np.append(ends, len(numbers) - 1)
     columns = numbers[firsts], numbers[lasts], times[firsts], times[lasts]
-    return list(map(Run, *(column.tolist() for column in columns)))
+    return list(map(Run, *(column.tolist() for column in columns), strict=True))
 
 
 def count_rows_without_id(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> int:

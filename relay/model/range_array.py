@@ -44,7 +44,7 @@ class RangeArray(Sequence[Range]):
         return len(self.starts)
 
     def __iter__(self) -> Iterator[Range]:
-        return map(Range, self.starts.tolist(), self.ends.tolist())
+        return map(Range, self.starts.tolist(), self.ends.tolist(), strict=False)
 
     @overload
     def __getitem__(self, index: int) -> Range: ...
@@ -76,7 +76,7 @@ class RangeArray(Sequence[Range]):
         if len(self.starts) <= _FEW_MAX:
             starts = self.starts.tolist()
             ends = self.ends.tolist()
-            if all(map(lt, starts, ends)) and all(map(lt, ends, starts[1:])):
+            if all(map(lt, starts, ends, strict=False)) and all(map(lt, ends, starts[1:], strict=False)):
                 return self
         is_filled = self.ends > self.starts
         filled = self if is_filled.all() else self[is_filled]

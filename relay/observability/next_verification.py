@@ -41,5 +41,5 @@ def read_next_verification(checkpoints: Path) -> NextVerification | None:
     try:
         fields = json.loads((checkpoints / _NAME).read_text())
         return NextVerification(str(fields["date"]), int(fields["due_s"]), str(fields["failure"]))
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return None

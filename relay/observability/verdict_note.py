@@ -46,5 +46,5 @@ def read_note(checkpoints: Path) -> VerdictNote:
             conventions=tuple(map(str, fields.get("conventions", ()))),
             failures=tuple(map(str, fields.get("failures", ()))),
         )
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return VerdictNote()

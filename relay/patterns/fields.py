@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from typing import TypeVar
 
 from relay.errors import PeerError
 from relay.model.periods import MILLISECOND_NS, check_period
@@ -13,7 +12,6 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["PatternError", "choice", "duration_ns", "period", "ticker", "units", "whole"]
 
-E = TypeVar("E")
 
 _DECIMAL = re.compile(r"(-?)([0-9]{1,60})(?:\.([0-9]{1,60}))?", re.ASCII)
 _SHOWN_MAX = 80
@@ -107,7 +105,7 @@ def period(place: str, seconds: int) -> int:
         raise PatternError(place, str(error)) from error
 
 
-def choice(place: str, kind: type[E], number: int) -> E:
+def choice[E](place: str, kind: type[E], number: int) -> E:
     """Return the member of an enumeration; proto3 lets any number through.
 
     Raises:

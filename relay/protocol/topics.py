@@ -287,7 +287,7 @@ def parse_feed_subscription(topic: bytes) -> MarketTopic | None:
         return None
     try:
         parsed = parse_market_topic(topic.decode())
-    except (PeerError, UnicodeDecodeError):
+    except PeerError, UnicodeDecodeError:
         return None
     # Accept only the canonical spelling, because nothing is published under an alias.
     return parsed if parsed.kind in _DEMAND_KINDS and str(parsed).encode() == topic else None

@@ -213,7 +213,7 @@ def is_ready(part: ProcessSpec, pid: int | None) -> bool:
     if part.ready_url:
         try:
             return get_json(part.ready_url) is not None
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
     with socket.socket() as probe:
         probe.settimeout(1)

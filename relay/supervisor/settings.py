@@ -163,7 +163,7 @@ def unread_tables_notice(config_file: Path) -> str:
     """Return a warning if a settings file has tables other than ``[up]``, which ``relay up`` ignores."""
     try:
         tables = [name for name in tomllib.loads(config_file.read_text(encoding="utf-8-sig")) if name != "up"]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     if not tables:
         return ""

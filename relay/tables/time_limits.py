@@ -11,7 +11,6 @@ from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass
 from math import inf
-from typing import ParamSpec, TypeVar
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
@@ -24,9 +23,6 @@ __all__ = [
     "time_limit",
     "time_limit_s",
 ]
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -87,7 +83,7 @@ def check_time_limit() -> None:
         )
 
 
-def bind_current_time_limit(function: Callable[P, T]) -> Callable[P, T]:
+def bind_current_time_limit[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Wrap a function so that the caller's time limit applies in whichever thread it runs."""
     if _LIMIT.get() is None:
         return function

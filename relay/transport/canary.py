@@ -66,6 +66,6 @@ def _supports_topics_count(xpub: Socket) -> bool:
     """Return whether libzmq supports ``TOPICS_COUNT``."""
     try:
         xpub.getsockopt(zmq.TOPICS_COUNT)
-    except (zmq.ZMQError, AttributeError):
+    except zmq.ZMQError, AttributeError:
         return False
     return True

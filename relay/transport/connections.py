@@ -71,7 +71,7 @@ class AcceptedConnection:
         try:
             info = self.handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_RECEIVED.size)
             (total,) = _BYTES_RECEIVED.unpack(info)
-        except (OSError, AttributeError, struct.error):
+        except OSError, AttributeError, struct.error:
             return False
         fresh = total - self.received
         self.received = total

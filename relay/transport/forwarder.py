@@ -143,6 +143,6 @@ def open_forwarder() -> relay_accel.Forwarder | None:
     try:
         library = next(line.split()[-1] for line in _MAPS.read_text().splitlines() if "libzmq" in line)
         return relay_accel.Forwarder(library, version=VERSION_FRAME)
-    except (OSError, StopIteration):
+    except OSError, StopIteration:
         # libzmq is linked statically and cannot be found by name, so Python forwards.
         return None

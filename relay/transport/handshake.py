@@ -75,7 +75,7 @@ def _probe_security_mechanism(endpoint: str) -> bytes:
         with socket.create_connection((parts.hostname, parts.port), _TIMEOUT_S) as peer, peer.makefile("rb") as answer:
             peer.sendall(_GREETING_START)
             return answer.read(32)[12:].rstrip(b"\0")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return b""
 
 

@@ -19,6 +19,6 @@ def port_holder(endpoint: str) -> str:
                 if connection.pid is None:
                     return "; held by a process of another user"
                 return f"; held by {psutil.Process(connection.pid).name()} (pid {connection.pid})"
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return ""
     return ""

@@ -50,7 +50,7 @@ class SbeRecords:
         """Return a message's SBE record, preceded by its ticker's definition when that is due."""
         try:
             records = [*self._encoder.encode(body)]
-        except (KeyError, EnvelopeError):
+        except KeyError, EnvelopeError:
             self.unencodable += 1
             return []
         self._records_until_definition[topic] -= 1

@@ -62,9 +62,9 @@ def record_events(record: RawRecord) -> list[FeedRecord]:
             try:
                 if (event := _to_feed_record(message, record)) is not None:
                     events.append(event)
-            except (ValueError, PeerError):
+            except ValueError, PeerError:
                 continue
-    except (ValueError, PeerError):
+    except ValueError, PeerError:
         pass
     return events
 

@@ -14,7 +14,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from py4j.protocol import Py4JJavaError
@@ -70,8 +70,6 @@ __all__ = ["BatchOptions", "run_batch_job"]
 _STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
 _TAKE_PATTERNS = ("verify", "across", "summarize", "join-quotes", "trade-bars")
 _STORE_TIMEOUT_S = 60
-T = TypeVar("T")
-R = TypeVar("R")
 _Report = Mapping[str, Sequence[Mapping[str, Any]]]
 
 
@@ -292,7 +290,7 @@ def _write_shards(name: str, settings: JobSettings, plan: SeriesPlan, folder: st
     return sum_counts_by_ticker(results)
 
 
-def _map_in_spark(name: str, settings: JobSettings, task: Callable[[T], R], shards: Sequence[T]) -> list[R]:
+def _map_in_spark[T, R](name: str, settings: JobSettings, task: Callable[[T], R], shards: Sequence[T]) -> list[R]:
     if not shards:
         return []
     with _spark_errors(name), ExitStack() as opened:

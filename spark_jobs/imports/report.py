@@ -178,7 +178,7 @@ class FileReport:
         names = [name for name in self.first_rows[0] if any(row.get(name) is not None for row in self.first_rows)]
         table = [names, *([str(row.get(name)) for name in names] for row in self.first_rows)] if with_rows else []
         widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-        return lines + ["    " + "  ".join(map(str.rjust, row, widths)) for row in table]
+        return lines + ["    " + "  ".join(map(str.rjust, row, widths, strict=False)) for row in table]
 
 
 @dataclass(frozen=True, slots=True)

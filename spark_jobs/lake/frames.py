@@ -5,7 +5,6 @@ from __future__ import annotations
 import pickle
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
@@ -17,7 +16,6 @@ from spark_jobs.batch.plans import PARTITIONS_MAX
 
 __all__ = ["frame_of_shards", "frame_per_query", "spark_schema", "to_batches", "with_floats"]
 
-T = TypeVar("T")
 _SHARDS = pa.schema([("place", pa.int32()), ("shard", pa.binary())])
 _BATCH_ROWS = 20_000
 _DECIMAL_TYPE = re.compile(r"decimal\(\d+,\d+\)")
@@ -42,7 +40,7 @@ def to_batches(tables: Iterable[pa.Table], columns: pa.Schema) -> Iterator[pa.Re
             yield from rows.select(columns.names).cast(expected).to_batches(_BATCH_ROWS)
 
 
-def frame_of_shards(
+def frame_of_shards[T](
     session: SparkSession, shards: Sequence[T], compute: Callable[[T], Iterable[pa.Table]], columns: pa.Schema
 ) -> DataFrame:
     """Return the rows that executors compute for shards, in the order of the shards."""
@@ -53,7 +51,7 @@ def frame_of_shards(
     return _computed(listed.repartitionById(count, partition).sortWithinPartitions("place"), compute, columns)
 
 
-def frame_per_query(
+def frame_per_query[T](
     session: SparkSession,
     plan: Callable[[], Iterable[T]],
     compute: Callable[[T], Iterable[pa.Table]],
@@ -70,7 +68,7 @@ def frame_per_query(
     return _computed(listed.repartition(count), compute, columns)
 
 
-def _computed(listed: DataFrame, compute: Callable[[T], Iterable[pa.Table]], columns: pa.Schema) -> DataFrame:
+def _computed[T](listed: DataFrame, compute: Callable[[T], Iterable[pa.Table]], columns: pa.Schema) -> DataFrame:
     def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:
             for shard in batch["shard"].to_pylist():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
@@ -14,10 +13,8 @@ from relay.protocol.envelope import EnvelopeError, decode_record, encode_record
 
 __all__ = ["OutputTopic"]
 
-M = TypeVar("M", bound=Message)
 
-
-class OutputTopic(Generic[M]):
+class OutputTopic[M: Message]:
     """Messages of one type in a topic; ``what`` names them in errors."""
 
     def __init__(self, log: EventLog, topic: str, kind: type[M], *, what: str) -> None:

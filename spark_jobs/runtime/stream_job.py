@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -117,7 +117,7 @@ class BatchEnd:
     frame: DataFrame | None = None
 
 
-class StreamJob(ABC, Generic[Parameters, Result]):
+class StreamJob[Parameters, Result](ABC):
     """One run of a job; after a failure a new instance restores. Its methods are never called concurrently.
 
     Attributes:
@@ -174,13 +174,13 @@ class StreamJob(ABC, Generic[Parameters, Result]):
     def publish(self, results: Sequence[Result], end: BatchEnd) -> None:
         """Commit or publish the results of all shards."""
 
-    def save(self, cursors: Mapping[str, LogCursor]) -> None:
+    def save(self, cursors: Mapping[str, LogCursor]) -> None:  # noqa: B027
         """Make durable what is only in memory. Called every ``save_seconds`` and at a clean stop."""
 
-    def on_timer(self) -> None:
+    def on_timer(self) -> None:  # noqa: B027
         """Do what is due although no record has arrived."""
 
-    def close(self) -> None:
+    def close(self) -> None:  # noqa: B027
         """Stop background work."""
 
     def route(self, records: DataFrame) -> DataFrame:

@@ -115,7 +115,7 @@ def ticker_from_key(key: bytes) -> str | None:
     try:
         text = key.decode()
         return text if str(parse_ticker(text)) == text else None
-    except (UnicodeDecodeError, PeerError):
+    except UnicodeDecodeError, PeerError:
         return None
 
 

@@ -24,7 +24,8 @@ import pytest
 from relay.errors import RelayError
 from relay_client import Client, History, RequestStatus, Tick
 from tests.compose import team
-from tests.compose.engine import BASE_IMAGE, engine_answers, make_base_image, own_engine
+from tests.compose.base_images import BASE_IMAGE, RUST_IMAGE, make_base_image, make_rust_image
+from tests.compose.engine import engine_answers, own_engine
 from tests.compose.shell import Shell
 from tests.compose.stack import Stack
 from tests.compose.standins import fill_standins
@@ -101,9 +102,10 @@ def _run(shell: Shell, folder: Path, *, offline: bool, only: tuple[str, ...]) ->
         _say("preparing the base image and the stand-ins")
         with _timed(figures, "prepare_seconds"):
             make_base_image(shell, folder)
+            make_rust_image(shell, folder)
             standins = fill_standins(shell, _REPOSITORY, folder / "standins")
         files = (*files, "docker/compose.offline.yml")
-        shell = shell.with_environment({"BASE_IMAGE": BASE_IMAGE, "STANDINS": str(standins)})
+        shell = shell.with_environment({"BASE_IMAGE": BASE_IMAGE, "RUST_IMAGE": RUST_IMAGE, "STANDINS": str(standins)})
     _say("building")
     with _timed(figures, "build_seconds"):
         Stack(shell, _REPOSITORY, "market-relay-test", files).compose("build")

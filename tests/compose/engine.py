@@ -1,4 +1,4 @@
-"""A container engine for a machine that has none: Debian's packages, a base image of Debian, conda-forge's Compose."""
+"""A container engine for a machine that has none: Debian's packages and conda-forge's Compose."""
 
 from __future__ import annotations
 
@@ -14,13 +14,10 @@ from pathlib import Path
 from tests.compose.shell import Shell
 from tests.support.processes import wait_until
 
-__all__ = ["BASE_IMAGE", "engine_answers", "install_from_conda_forge", "make_base_image", "own_engine"]
+__all__ = ["engine_answers", "install_from_conda_forge", "own_engine"]
 
-BASE_IMAGE = "market-relay-base:bookworm-3"
 _PACKAGES = ("docker.io", "debootstrap", "iptables")
 _COMPOSE = "docker-compose=2.40"
-_BUNDLE = Path("/etc/ssl/certs/ca-certificates.crt")
-_JAVA_BUNDLE = Path("/etc/ssl/certs/java/cacerts")
 
 
 def engine_answers(shell: Shell) -> bool:
@@ -68,41 +65,6 @@ def own_engine(shell: Shell, folder: Path) -> Iterator[Shell]:
         except subprocess.TimeoutExpired:
             os.killpg(engine.pid, signal.SIGKILL)
             engine.wait()
-
-
-def make_base_image(shell: Shell, folder: Path) -> None:
-    """Make ``BASE_IMAGE`` of Debian 12 with Python 3.11 and this machine's certificates and package settings."""
-    if shell.succeeds("docker", "image", "inspect", BASE_IMAGE):
-        return
-    root = folder / "base"
-    shutil.rmtree(root, ignore_errors=True)
-    include = "--include=python3,python3-venv,ca-certificates"
-    shell.run("debootstrap", "--variant=minbase", include, "bookworm", root)
-    for waste in ("var/cache/apt/archives", "var/lib/apt/lists"):
-        shutil.rmtree(root / waste)
-        (root / waste).mkdir()
-    (root / "var/cache/apt/archives/partial").mkdir()
-    # The official Python image has no bytecode.
-    for cache in list(root.glob("usr/lib/python3*/**/__pycache__")):
-        shutil.rmtree(cache)
-    variables = []
-    # Security updates, too, as the published image has them: the compiler of the accelerator is one.
-    packages = [Path("/etc/apt/sources.list"), *Path("/etc/apt/sources.list.d").glob("*.sources")]
-    for source in (_BUNDLE, _JAVA_BUNDLE, Path("/etc/pip.conf"), *packages):
-        if source.exists():
-            target = root / source.relative_to("/")
-            target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(source, target)
-    if _BUNDLE.exists():
-        variables += [f"{name}={_BUNDLE}" for name in ("SSL_CERT_FILE", "PIP_CERT", "REQUESTS_CA_BUNDLE")]
-    if _JAVA_BUNDLE.exists():
-        variables.append(f"JAVA_TOOL_OPTIONS=-Djavax.net.ssl.trustStore={_JAVA_BUNDLE}")
-    change = ["--change", f"ENV {' '.join(variables)}"] if variables else []
-    archive = folder / "base.tar"
-    shell.run("tar", "-C", root, "--one-file-system", "-cf", archive, ".")
-    shell.run("docker", "import", *change, archive, BASE_IMAGE)
-    archive.unlink()
-    shutil.rmtree(root)
 
 
 def install_from_conda_forge(shell: Shell, package: str, target: Path) -> None:

@@ -101,7 +101,7 @@ async def check_book(feed, depth=5):
         if (book := kept.journal.levels) is None:
             return None
         sides = (book.side(is_ask, 0, depth) for is_ask in (False, True))
-        return tuple([tuple(map(from_scaled, level, book.decimals)) for level in side] for side in sides)
+        return tuple([tuple(map(from_scaled, level, book.decimals, strict=False)) for level in side] for side in sides)
 
     apply(feed.events)
     while fetch is not None and levels() is None:

@@ -77,7 +77,7 @@ def mutated(draw: st.DrawFn, whole: st.SearchStrategy[bytes]) -> bytes:
 def expected_record(message: Message, symbol_id: int) -> bytes | str:
     try:
         return oracle.record_of(message, symbol_id)
-    except (ValueError, sbe.EncodeError):
+    except ValueError, sbe.EncodeError:
         return UNFIT
 
 
@@ -122,7 +122,7 @@ def test_records_are_taken_exactly_where_the_schema_takes_them_and_give_the_same
     def same(record: bytes, ticker: str) -> None:
         try:
             expected = oracle.message_of(record, ticker).SerializeToString()
-        except (sbe.DecodeError, KeyError, TypeError, ValueError):
+        except sbe.DecodeError, KeyError, TypeError, ValueError:
             with pytest.raises(sbe.DecodeError, match="expected"):
                 market.to_protobuf(record, ticker)
             return

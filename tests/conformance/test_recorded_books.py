@@ -96,7 +96,7 @@ class Read:
                 levels = PriceLevels(update.price_decimals, update.amount_decimals)
             levels.apply_message(update.SerializeToString())
         sides = (levels.side(is_ask, 0, 10**6) for is_ask in (False, True))
-        return [[tuple(map(from_scaled, level, levels.decimals)) for level in side] for side in sides]
+        return [[tuple(map(from_scaled, level, levels.decimals, strict=False)) for level in side] for side in sides]
 
 
 def path_of(recorded_data, recording):

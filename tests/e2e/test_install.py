@@ -42,7 +42,7 @@ def test_uv_installs_the_tested_versions_from_git(installation, monkeypatch):
 
 
 def test_pip_installs_the_tested_versions_from_git(installation, monkeypatch):
-    installation.run("python3 -m venv ~/venv")
+    installation.run("python3.14 -m venv ~/venv")
     check_installation(installation, PIP, monkeypatch)
     check_raising_ccxt(installation, RAISE_WITH_PIP)
 

@@ -24,7 +24,7 @@ from tests.support.processes import Process, free_port, wait_until
 pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_800)]
 
 BLOCKS = blocks_of("docs/record-for-months.md")
-INSTALLING = ("make dist", "python3 -m venv", "~/venv/bin/pip install")
+INSTALLING = ("make dist", "python3.14 -m venv", "~/venv/bin/pip install")
 ALERT = """
 from relay_client import Client, when
 with Client() as client:

@@ -34,8 +34,6 @@ def unpack(name, parent):
     """Return the folder, and what the release read from it."""
     data, expected = FOLDERS[name]
     with tarfile.open(HERE / data) as archive:
-        # Debian 12's Python 3.11.2 has no filters.
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(parent)
     [folder] = parent.iterdir()
     read = {"events": [], "recordings": [], "series": [], "live": None, "found": {}}

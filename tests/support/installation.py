@@ -52,7 +52,7 @@ class Installation:
         subprocess.run(["git", "clone", "-q", ROOT, self.clone], check=True)
         (home / "bin").mkdir()
         (home / "bin" / "uv").symlink_to(Path(sys.executable).with_name("uv"))
-        (home / "bin" / "python3").symlink_to(Path(sys.executable).resolve())
+        (home / "bin" / "python3.14").symlink_to(Path(sys.executable).resolve())
         others = [folder for folder in os.get_exec_path() if not Path(folder).is_relative_to(ROOT)]
         variables = {
             "PATH": os.pathsep.join([f"{home}/venv/bin", f"{home}/bin", *others]),

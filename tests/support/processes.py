@@ -13,14 +13,10 @@ import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 import psutil
 
 __all__ = ["Process", "eventually", "free_port", "is_alive", "suspend", "wait_until"]
-
-
-T = TypeVar("T")
 
 
 _PORTS = range(10_000, 32_000)
@@ -95,7 +91,7 @@ def suspend(pid: int, *, with_group: bool = False) -> None:
     wait_until(lambda: process.status() == psutil.STATUS_STOPPED, what=f"process {pid} to stop", every_s=0.001)
 
 
-async def eventually(condition: Callable[[], T], *, what: str, deadline_s: float = 60.0) -> T:
+async def eventually[T](condition: Callable[[], T], *, what: str, deadline_s: float = 60.0) -> T:
     """Like :func:`wait_until`, inside a running asyncio loop."""
     deadline_s *= _LOAD_FACTOR
     end = time.monotonic() + deadline_s

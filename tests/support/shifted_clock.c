@@ -1,5 +1,5 @@
 /* Preloaded, it shifts the wall clock by the seconds in the file $SHIFTED_CLOCK_FILE, which may change meanwhile.
-   Debian 12's libfaketime breaks time.sleep of Python 3.11. */
+   Debian 12's libfaketime breaks Python's time.sleep. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>

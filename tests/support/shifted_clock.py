@@ -18,7 +18,7 @@ class ShiftedClock:
             pytest.skip("a C compiler is not installed")
         library = folder / "shifted_clock.so"
         source = Path(__file__).with_suffix(".c")
-        subprocess.run(["cc", "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"], check=True)
+        subprocess.run(["cc", "-std=gnu23", "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"], check=True)
         self._path = folder / "shift"
         self._path.touch()
         self.set(now_s)

@@ -76,16 +76,16 @@ def test_the_extra_pins_all_that_the_server_needs_and_nothing_else():
     assert {name for name, _ in seen} - set(OURS) == set(pinned), "run make lock"
 
 
-@pytest.mark.parametrize("minor", range(11, 18))
+@pytest.mark.parametrize("minor", range(13, 18))
 def test_pip_uv_and_the_set_up_accept_the_same_pythons(minor):
     python = f"3.{minor}"
     is_supported = python in SpecifierSet(SERVER["requires-python"])
     [refusal] = [one for one in map(Requirement, SERVER["dependencies"]) if "needs.python" in str(one)]
-    assert refusal.marker.evaluate({"python_version": python}) != is_supported
-    pattern = re.search(r'"CPython 3\.1"(\[.*\])', (ROOT / "environment.sh").read_text())[1]
-    assert bool(re.fullmatch(rf"3\.1{pattern}", python)) == is_supported
+    assert refusal.marker.evaluate({"python_version": python}) == (minor >= 14 and not is_supported)
+    assert (f'supported="CPython {python}"' in (ROOT / "environment.sh").read_text()) == is_supported
+    assert ((ROOT / ".python-version").read_text() == f"{python}\n") == is_supported
+    assert (f"uv tool install --python {python} " in (ROOT / "docs" / "install.md").read_text()) == is_supported
     assert CLIENT["requires-python"] == SERVER["requires-python"]
-    assert f'--python "{SERVER["requires-python"]}"' in (ROOT / "docs" / "install.md").read_text()
 
 
 @pytest.fixture

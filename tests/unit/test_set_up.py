@@ -34,13 +34,13 @@ def checkout(tmp_path):
 
 
 @pytest.mark.parametrize("script", ["setup.sh", "dist.sh"])
-@pytest.mark.parametrize("found", ["CPython 3.10", "CPython 3.15", "CPython 3.14 (free-threaded)", "PyPy 3.11"])
+@pytest.mark.parametrize("found", ["CPython 3.13", "CPython 3.15", "CPython 3.14 (free-threaded)", "PyPy 3.14"])
 def test_a_python_without_wheels_is_refused_before_anything_is_made(checkout, tmp_path, script, found):
     python = write_program(tmp_path / "python", f"echo '{found}'")
     before = set(checkout.iterdir())
     done = run("sh", script, python, "made", folder=checkout)
     assert done.returncode == 2
-    assert f"expected CPython 3.11 to 3.14 as '{python}', found {found};" in done.stderr
+    assert f"expected CPython 3.14 as '{python}', found {found};" in done.stderr
     assert set(checkout.iterdir()) == before
 
 

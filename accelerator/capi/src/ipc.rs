@@ -23,7 +23,7 @@ const HUGE_PAGES: u32 = 16;
 const FLAGS: u32 = PRODUCER | CONSUMER | REPLACE_STALE | LAZY_PAGES | HUGE_PAGES;
 
 /// Longest sleep in one go.
-const SLEEP_MAX: Duration = Duration::from_secs(86_400);
+const SLEEP_MAX: Duration = Duration::from_hours(24);
 
 /// Called for each message.
 pub(crate) type Handler =

@@ -163,7 +163,7 @@ fn mutated_schemas_are_compiled_or_refused() {
                     assert_eq!(walk(view.root()), Ok(length), "{text}");
                 }
             }
-            Err(faults) => assert!(!faults.0.is_empty()),
+            Err(faults) => assert_ne!(faults.0, []),
         }
     }
     assert!(compiled > inputs / 50, "{compiled} of {inputs} were compiled");

@@ -42,7 +42,7 @@ fn is_sent(type_id: u32, protobuf: &[u8], record: &mut Vec<u8>) -> bool {
 fn is_heard(record: &[u8]) -> bool {
     let mut plain = Vec::new();
     if to_protobuf(record, TICKER, &mut plain).is_err() {
-        assert!(plain.is_empty());
+        assert_eq!(plain, [] as [u8; 0]);
         return false;
     }
     let Ok(Head::Message { type_id, symbol_id }) = head(record) else { panic!("a message has a head") };

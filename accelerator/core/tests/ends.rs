@@ -57,8 +57,8 @@ fn two_threads_get_every_item_once_in_order() {
             consumer.wait(LONG);
             continue;
         };
-        for item in items.chunks_exact(16).take(popped) {
-            assert_eq!(item, [next.to_le_bytes(), (!next).to_le_bytes()].concat());
+        for item in items.as_chunks::<16>().0.iter().take(popped) {
+            assert_eq!(item.as_slice(), [next.to_le_bytes(), (!next).to_le_bytes()].concat());
             next += 1;
         }
     }

@@ -146,7 +146,7 @@ fn what_a_killed_transmitter_had_begun_is_never_read_and_its_successor_goes_on()
         assert!(round < 1_000, "no kill hit a record that was being written");
         let mut take = |type_id: i32, bytes: &[u8]| {
             let n = u64::from_le_bytes(bytes[..8].try_into().unwrap());
-            assert!(bytes.chunks_exact(8).all(|word| word == n.to_le_bytes()), "torn at {n:#x}");
+            assert!(bytes.as_chunks::<8>().0.iter().all(|word| *word == n.to_le_bytes()), "torn at {n:#x}");
             assert!(type_id == 1 && n > last, "{n:#x} after {last:#x}");
             last = n;
         };

@@ -30,11 +30,10 @@ impl Mutant {
     #[inline]
     #[cfg_attr(not(feature = "mutants"), allow(clippy::unused_self))]
     pub(crate) fn is_on(self) -> bool {
-        #[cfg(feature = "mutants")]
-        if ACTIVE.get() == Some(self) {
-            return true;
+        cfg_select! {
+            feature = "mutants" => ACTIVE.get() == Some(self),
+            _ => false,
         }
-        false
     }
 
     /// Whether a test panics while this bug is switched on.

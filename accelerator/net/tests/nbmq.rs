@@ -94,7 +94,7 @@ fn a_safe_dealer_delivers_each_message_once() {
         star.network.connect(0, 1, Link { loss: 0.05, duplication: 0.1, jitter: 2 * STEP, ..Link::default() });
         let sent = [star.send_random(1, random), star.send_random(0, random)];
         star.run(3 * SECOND);
-        assert!([star.received(0), star.received(1)] == sent);
+        assert_eq!([star.received(0), star.received(1)], sent);
         assert_eq!(star.nodes[0].pending() + star.nodes[1].pending(), 0);
     });
 }
@@ -203,7 +203,7 @@ fn the_queue_survives_a_restart_of_the_bound_side() {
     star.nodes[0] = socket(Kind::SafeDealer, 0, Options::default(), 2);
     let sent = star.send_random(1, &mut Random(1));
     star.run(SECOND);
-    assert!(star.received(0) == sent);
+    assert_eq!(star.received(0), sent);
 }
 
 #[test]

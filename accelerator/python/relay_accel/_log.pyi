@@ -1,16 +1,14 @@
 """The compiled parts of :mod:`relay_accel.log`."""
 
-from collections.abc import Sequence
+from collections.abc import Buffer, Sequence
 from os import PathLike
 from pathlib import Path
-from typing import Any, Self, TypeAlias, final
-
-from typing_extensions import Buffer
+from typing import Any, Self, final
 
 __all__ = ["BatchBuilder", "LogHandle", "Records", "ServerHandle", "repair", "verify", "xxh3"]
 
-_Headers: TypeAlias = list[tuple[str, bytes | None]]
-_Position: TypeAlias = tuple[tuple[str, int], int]
+type _Headers = list[tuple[str, bytes | None]]
+type _Position = tuple[tuple[str, int], int]
 
 def repair(folder: str | PathLike[str], dry_run: bool) -> list[str]: ...
 def verify(folder: str | PathLike[str]) -> tuple[int, int, int, list[tuple[Path, int, int, int, str]]]: ...

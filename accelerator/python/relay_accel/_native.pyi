@@ -10,11 +10,9 @@ it belongs to the parent, and using it in the child raises RuntimeError.
 Layouts: proto/spec/0012.
 """
 
-from collections.abc import Sequence
+from collections.abc import Buffer, Sequence
 from types import TracebackType
-from typing import Literal, final
-
-from typing_extensions import Buffer, Self  # noqa: UP035
+from typing import Literal, Self, final
 
 from relay_accel import _books as _books
 from relay_accel import _log as _log

@@ -1,9 +1,7 @@
 """The compiled endpoints behind :mod:`relay_accel.net`, where they are documented."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Buffer, Iterable, Mapping, Sequence
 from typing import Any, Self, final
-
-from typing_extensions import Buffer
 
 from relay_accel._native import Batch, Counters, Receiver
 

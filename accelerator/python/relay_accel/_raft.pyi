@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 from os import PathLike
-from typing import Self, TypeAlias, final
+from typing import Self, final
 
 __all__ = ["NodeHandle", "SequencerHandle", "WalHandle", "read_folder", "salvage"]
 
-_Event: TypeAlias = tuple[int, int, int, int]
-_Member: TypeAlias = tuple[int, str, bool, tuple[int, int] | None]
+type _Event = tuple[int, int, int, int]
+type _Member = tuple[int, str, bool, tuple[int, int] | None]
 
 def read_folder(folder: str | PathLike[str]) -> tuple[bytes | None, list[bytes]]: ...
 def salvage(folder: str | PathLike[str]) -> tuple[list[tuple[int, int, bytes]], list[tuple[int, int]], int | None]: ...

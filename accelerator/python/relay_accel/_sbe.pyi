@@ -1,9 +1,9 @@
 """The compiled part of :mod:`relay_accel.sbe`. Lengths and offsets are bytes."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, ClassVar, Generic, Literal, final, overload
+from collections.abc import Buffer, Iterator, Mapping, Sequence
+from typing import Any, ClassVar, Literal, Self, final, overload
 
-from typing_extensions import Buffer, Self, TypeVar, disjoint_base  # noqa: UP035
+from typing_extensions import disjoint_base
 
 from relay_accel._native import AccelError
 
@@ -21,7 +21,6 @@ __all__ = [
 ]
 
 _Row = tuple[str, int, str, str]
-_Entry_co = TypeVar("_Entry_co", bound=BlockView, covariant=True, default=BlockView)
 
 class SchemaError(AccelError):
     """INVALID_SCHEMA: the schema is invalid. The message has a line for each error."""
@@ -158,15 +157,15 @@ class BlockView:
     def __getitem__(self, name: str, /) -> Any: ...
 
 @final
-class GroupView(Sequence[_Entry_co], Generic[_Entry_co]):
+class GroupView[Entry: BlockView = BlockView](Sequence[Entry]):
     """Entries of a group, in the buffer."""
 
     def __len__(self) -> int: ...
     @overload
-    def __getitem__(self, index: int, /) -> _Entry_co: ...
+    def __getitem__(self, index: int, /) -> Entry: ...
     @overload
-    def __getitem__(self, index: slice, /) -> list[_Entry_co]: ...
-    def __iter__(self) -> Iterator[_Entry_co]: ...
+    def __getitem__(self, index: slice, /) -> list[Entry]: ...
+    def __iter__(self) -> Iterator[Entry]: ...
     def to_dicts(self) -> list[dict[str, Any]]: ...
     def to_tuples(self) -> list[tuple[Any, ...]]: ...
     def to_numpy(self) -> Any:

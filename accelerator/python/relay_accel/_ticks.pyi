@@ -1,20 +1,20 @@
 """The platform's lanes for messages that arrive in order (docs/decisions/0070). Not a public interface."""
 
 from collections.abc import Sequence
-from typing import Any, Self, TypeAlias, final
+from typing import Any, Self, final
 
 from relay_accel._native import Batch
 
 __all__ = ["IngestLanes", "ReceiveLanes", "columns", "record_fields", "run_fields", "split_frames"]
 
-_Pair: TypeAlias = tuple[int, int]
-_Terms: TypeAlias = tuple[bool, int, int, bool, bool]
-_Framed: TypeAlias = tuple[bytes, int]
-_Levels: TypeAlias = tuple[tuple[int, int, int, int], _Pair]
-_RunState: TypeAlias = tuple[int, int | None, int, int, int, int, int, int, _Pair]
-_QuoteStart: TypeAlias = tuple[int, int | None, int | None, int, _Pair | None, tuple[int, _Levels] | None]
-_Layout: TypeAlias = tuple[str, Any, bool, int, bool]
-_Field: TypeAlias = tuple[int | None, int, str, int]
+type _Pair = tuple[int, int]
+type _Terms = tuple[bool, int, int, bool, bool]
+type _Framed = tuple[bytes, int]
+type _Levels = tuple[tuple[int, int, int, int], _Pair]
+type _RunState = tuple[int, int | None, int, int, int, int, int, int, _Pair]
+type _QuoteStart = tuple[int, int | None, int | None, int, _Pair | None, tuple[int, _Levels] | None]
+type _Layout = tuple[str, Any, bool, int, bool]
+type _Field = tuple[int | None, int, str, int]
 
 @final
 class IngestLanes:

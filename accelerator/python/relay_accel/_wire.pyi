@@ -1,9 +1,7 @@
 """The compiled part of :mod:`relay_accel.wire`. Lengths and offsets are bytes."""
 
-from collections.abc import Sequence
+from collections.abc import Buffer, Sequence
 from typing import Any, Literal, final
-
-from typing_extensions import Buffer
 
 from relay_accel._native import AccelError
 

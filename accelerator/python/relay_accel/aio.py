@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import math
 import queue
-from typing import Generic, Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 __all__ = ["Messages", "SleepingReader", "payloads", "ready"]
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 _YIELD_EVERY = 256
 _END_CHECK_S = 0.1
 _SHORT_SLEEP_S = 0.001
@@ -28,8 +26,8 @@ class SleepingReader(Protocol):
         """Prepare to sleep; see :meth:`relay_accel.Consumer.arm`."""
 
 
-class _Get(Protocol[T_co]):
-    def __call__(self, *, timeout: float | None) -> T_co: ...
+class _Get[T](Protocol):
+    def __call__(self, *, timeout: float | None) -> T: ...
 
 
 class _Queue(SleepingReader, Protocol):
@@ -66,7 +64,7 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
         loop.remove_reader(descriptor)
 
 
-class Messages(Generic[T]):
+class Messages[T]:
     """An async iterator over a queue. It is not a generator, because a timeout or an error would end one for good.
 
     Args:

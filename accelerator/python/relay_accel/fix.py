@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 from relay_accel import sbe
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 __all__ = [
     "MESSAGES",

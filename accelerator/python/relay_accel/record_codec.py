@@ -21,7 +21,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 from relay_accel._sbe import DecodeError, EncodeError
 from relay_accel.record_faults import FAULTS, cut_off, unreadable, unwritable
@@ -29,19 +29,19 @@ from relay_accel.record_layout import fields_of, gaps
 from relay_accel.record_types import LENGTH_MAX, Field
 
 if TYPE_CHECKING:
+    from collections.abc import Buffer
+
     import numpy as np
     import numpy.typing as npt
-    from typing_extensions import Buffer
 
 __all__ = ["RecordCodec"]
 
-T = TypeVar("T")
 _WORD = 8
 # The exceptions that the struct module raises for an offset past the end of the buffer.
 _OUT_OF_BOUNDS_ERRORS = (struct.error, IndexError, OverflowError)
 
 
-class RecordCodec(Generic[T]):
+class RecordCodec[T]:
     """Encodes and decodes records of one class. It is immutable, so create it once.
 
     Args:

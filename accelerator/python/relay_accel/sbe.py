@@ -36,7 +36,7 @@ from relay_accel._sbe import (
 )
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 __all__ = [
     "BlockView",

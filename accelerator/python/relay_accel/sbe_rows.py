@@ -9,9 +9,10 @@ from enum import Enum, Flag
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from collections.abc import Buffer
+
     import numpy as np
     import numpy.typing as npt
-    from typing_extensions import Buffer
 
     from relay_accel._sbe import BlockView, GroupView, _Codec
 

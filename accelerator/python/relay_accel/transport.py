@@ -5,7 +5,7 @@ from __future__ import annotations
 import queue
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self, TypeVar
 
 from relay_accel._native import Channel, Consumer, Counters, Producer, StorageError
 
@@ -14,7 +14,7 @@ __all__ = ["MessageCodec", "Publisher", "Subscriber", "Transport", "reopen"]
 T = TypeVar("T")
 
 
-class MessageCodec(Protocol[T]):
+class MessageCodec[T](Protocol):
     """Converts messages to bytes and back, as :class:`~relay_accel.RecordCodec` does."""
 
     def encode(self, message: T, /) -> bytes:
@@ -31,7 +31,7 @@ class _IdentityCodec:
     decode = encode
 
 
-class _DecodingIterator(Generic[T]):
+class _DecodingIterator[T]:
     """An async iterator of decoded messages. It is not a generator, which a timeout or codec error would end."""
 
     def __init__(self, payloads: AsyncIterator[bytes], codec: MessageCodec[T]) -> None:
@@ -44,7 +44,7 @@ class _DecodingIterator(Generic[T]):
         return self._codec.decode(await anext(self._payloads))
 
 
-class Publisher(Generic[T]):
+class Publisher[T]:
     """Encodes messages into a ``Ring``, ``Channel`` or ``MpscRing``. Without a codec, messages are bytes."""
 
     def __init__(self, producer: Producer, codec: MessageCodec[T] | None = None, *, type_id: int = 1) -> None:
@@ -75,7 +75,7 @@ class Publisher(Generic[T]):
         self.producer.close()
 
 
-class Subscriber(Generic[T]):
+class Subscriber[T]:
     """Decodes messages from a ``Ring``, ``Channel`` or ``MpscRing``. Without a codec, messages are bytes."""
 
     def __init__(self, consumer: Consumer, codec: MessageCodec[T] | None = None) -> None:

@@ -56,10 +56,9 @@ impl Mutant {
     /// Whether this bug is switched on.
     #[inline]
     pub fn is_on(self) -> bool {
-        #[cfg(feature = "mutants")]
-        if ACTIVE.get() == Some(self) {
-            return true;
+        cfg_select! {
+            feature = "mutants" => ACTIVE.get() == Some(self),
+            _ => false,
         }
-        false
     }
 }

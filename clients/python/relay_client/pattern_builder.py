@@ -19,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from decimal import Decimal
-from typing import Any, TypeAlias
+from typing import Any
 
 from relay.patterns.compile import PatternError, compile_pattern
 from relay.patterns.series import FUNDING_SPREAD
@@ -52,9 +52,9 @@ __all__ = [
     "when",
 ]
 
-Number: TypeAlias = str | Decimal | int
+Number = str | Decimal | int
 """An exact number: decimal text, Decimal or an integer."""
-Duration: TypeAlias = str | timedelta
+Duration = str | timedelta
 """A time span: text such as ``5m`` or a timedelta of whole milliseconds."""
 
 _Step = trigger_pb2.PatternStep

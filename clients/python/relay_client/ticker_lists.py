@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, TypeVar, cast
 
 from relay.errors import PeerError, SettingsError
 from relay.model.assets import checked_asset, is_asset_name
@@ -42,7 +42,6 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-P = ParamSpec("P")
 Tickers = str | Iterable[str]
 """A ticker, a pattern, an asset, or a list of them."""
 _LOG = logging.getLogger(__name__)
@@ -82,7 +81,7 @@ class ByTicker(dict[str, T], Tabular):
         return ["ticker", "time"]
 
 
-def map_results(found: T, change: Callable[[T], Flow[T]]) -> Flow[T]:
+def map_results[T](found: T, change: Callable[[T], Flow[T]]) -> Flow[T]:
     """Apply a flow to one ticker's result, or to each result of a ``ByTicker``."""
     if not isinstance(found, ByTicker):
         return (yield from change(found))
@@ -198,7 +197,7 @@ def is_only_of_asset(ticker: str, given: Sequence[str]) -> bool:
     return not any(matches_pattern(ticker, checked_pattern(name)) for name in given if not is_asset_name(name))
 
 
-def accept_multiple_tickers(
+def accept_multiple_tickers[**P, T](
     read: Callable[Concatenate[ClientContext, str, P], Flow[T]],
 ) -> Callable[Concatenate[ClientContext, Tickers, P], Flow[T]]:
     """Let a flow ``read(context, ticker, [kind or range], …)`` take several tickers, which all get the same range."""

@@ -137,7 +137,7 @@ class BinanceArchive:
             found += [month] if _is_mostly_requested(month, within, now_ns) else days
         return found
 
-    async def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns, None]:
+    async def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns]:
         # Import on a thread: pyarrow takes a third of a second to load, and this event loop carries live ticks.
         reader = await asyncio.to_thread(import_module, "ingestors.exchanges.past.files.trades")
         columns = _SINGLE_COLUMNS if self._stream == "trade" else _AGGREGATED_COLUMNS

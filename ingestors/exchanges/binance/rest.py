@@ -228,7 +228,7 @@ def bars_page(rows: Sequence[Any]) -> BarsPage:
     """Read the API's klines."""
     try:
         return BarsPage(_read_bars_by_column(rows))
-    except (PeerError, LookupError, TypeError, ValueError):
+    except PeerError, LookupError, TypeError, ValueError:
         return read_bars(rows, _parse_bar, start_ns=lambda row: _time_ns(row[0]))
 
 
@@ -244,8 +244,10 @@ def _read_bars_by_column(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
     volumes = plain_numbers(columns[5])
     quotes = plain_numbers(columns[7])
     bought = plain_numbers(columns[9])
-    sold = map(EXACT.subtract, volumes, bought)
-    return tuple(map(FetchedBar, starts_ns, *prices, volumes, quotes, bought, sold, map(whole, columns[8])))
+    sold = map(EXACT.subtract, volumes, bought, strict=False)
+    return tuple(
+        map(FetchedBar, starts_ns, *prices, volumes, quotes, bought, sold, map(whole, columns[8]), strict=False)
+    )
 
 
 def _parse_bar(row: list[Any]) -> FetchedBar:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from ingestors.exchanges.numbers import number, whole
 from relay.errors import PeerError
@@ -17,10 +17,8 @@ from relay.protocol.v1.contract_pb2 import OpenInterest
 
 __all__ = ["open_interest", "price_candle", "read_page"]
 
-T = TypeVar("T")
 
-
-def read_page(rows: Sequence[Any], read: Callable[[Any], T | None]) -> list[T]:
+def read_page[T](rows: Sequence[Any], read: Callable[[Any], T | None]) -> list[T]:
     """Return a page's valid rows. Invalid rows and placeholders are dropped, so their time remains a hole.
 
     Raises:
@@ -41,8 +39,12 @@ def price_candle(kind: Kind, row: Iterable[object]) -> Any:
     start_ns = from_unit(whole(start_ms), "ms")
     texts = {name: plain_text(number(value)) for name, value in zip(CANDLE_PRICES, values[:4], strict=True)}
     check_prices({name: stored_number(text) for name, text in texts.items()})
-    fields = {"timestamp": start_ns, "number": candle_number(start_ns, FETCHED_SECONDS)}
-    return kind.message(period_seconds=FETCHED_SECONDS, **fields, **texts)
+    fields = {
+        "timestamp": start_ns,
+        "number": candle_number(start_ns, FETCHED_SECONDS),
+        "period_seconds": FETCHED_SECONDS,
+    }
+    return kind.message(**fields, **texts)
 
 
 def open_interest(time_ms: object, amount: object, quote_amount: object = None) -> OpenInterest | None:

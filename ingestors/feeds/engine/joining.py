@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from typing import Generic, TypeVar
 
 from ingestors.feeds.engine.values import BadMessage, Disconnected, SocketEvent, Stalled, Trades
 from relay.protocol.deadlines import HOLD_NS
@@ -16,10 +15,8 @@ __all__ = ["JoinPoint", "RecentMessages", "TradeJoiner"]
 
 _ITEMS_MAX = 50_000
 
-T = TypeVar("T")
 
-
-class RecentMessages(Generic[T]):
+class RecentMessages[T]:
     """A bounded buffer of the recent messages of one uninterrupted subscription.
 
     Attributes:

@@ -157,7 +157,7 @@ def _are_valid(bars: Sequence[FetchedBar]) -> bool:
     ordered = (lows, opens), (lows, closes), (opens, highs), (closes, highs)
     return (
         min(lows) > 0
-        and all(all(map(le, lower, higher)) for lower, higher in ordered)
+        and all(all(map(le, lower, higher, strict=False)) for lower, higher in ordered)
         and max(decimals, max_written_decimals(volumes)) <= STORED_DECIMALS
         and (int(max(highs)) + 1) * 10**decimals <= INT64_MAX
         and min(volumes) >= 0

@@ -151,7 +151,7 @@ class TimeParser:
             if cell is not None:
                 try:
                     time_ns, has_zone = self._parse_text(cell[:80].lower())
-                except (ValueError, ArithmeticError):
+                except ValueError, ArithmeticError:
                     bad.append(index)
                 else:
                     (exact if has_zone else local)[index] = max(0, min(time_ns, 2 * TIME_NS_MAX))

@@ -132,7 +132,7 @@ def _flattened(row: Any) -> Any:
         taker = trade["takerOrder"]
         values = {name: trade[name] for name in ("timestamp", "price", "quantity")}
         return values | {"exchange_trade_id": trade["uid"], "side": taker["direction"], "symbol": taker["tradeable"]}
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return row
 
 

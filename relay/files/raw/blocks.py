@@ -133,7 +133,7 @@ def read_block_text(file: BinaryIO, head: BlockHead) -> bytes | None:
         return None
     try:
         text: bytes = _CODEC.decompress(body, head.text_bytes, asbytes=True)
-    except (OSError, pa.ArrowException):
+    except OSError, pa.ArrowException:
         return None
     return text
 

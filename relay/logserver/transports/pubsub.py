@@ -126,7 +126,7 @@ class _Session:
                 await self._drain()
         except _FAILURES as error:
             self._send_error("", error)
-        except (EOFError, asyncio.CancelledError):
+        except EOFError, asyncio.CancelledError:
             pass
         finally:
             for subscription, _ in self._subscriptions.values():

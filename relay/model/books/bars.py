@@ -61,7 +61,7 @@ class _Bar:
             **{name: _mean(getattr(self, name), 2) for name in ("open", "high", "low", "close")},
             "spread_mean": _mean(self.spreads, self.valid_ns),
             "spread_max": _mean(self.spread_max, 1),
-            **dict(zip(_DEPTHS, map(_mean, self.depths, self.depths_ns), strict=True)),
+            **dict(zip(_DEPTHS, map(_mean, self.depths, self.depths_ns, strict=False), strict=True)),
             "valid_seconds": from_scaled(self.valid_ns, 9),
         }
 

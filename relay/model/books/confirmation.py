@@ -43,7 +43,7 @@ class _SortedQuotes:
 
     def has_level(self, index: int, side: str, level: tuple[int, int], decimals: tuple[int, int]) -> bool:
         quoted = [self.rows[f"{side}_{what}"][index].as_py() for what in ("price", "amount")]
-        return quoted == list(map(from_scaled, level, decimals))
+        return quoted == list(map(from_scaled, level, decimals, strict=False))
 
 
 class StoredQuotes:

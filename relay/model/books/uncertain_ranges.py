@@ -13,7 +13,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -38,7 +38,6 @@ __all__ = [
     "without_withdrawn_duplicates",
 ]
 
-T = TypeVar("T")
 WITHDRAWN = "|withdrawn"
 """Key suffix for the time between a run's last update and the row that ends the run because updates were lost.
 
@@ -125,7 +124,7 @@ def find_uncertain_ranges(rows: pa.Table) -> dict[str, list[Range]]:
     return dict(found)
 
 
-def without_withdrawn_duplicates(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
+def without_withdrawn_duplicates[T](noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
     """Yield a file's ranges by key, without each ticker's last ones, which duplicate its :data:`WITHDRAWN` ranges."""
     for key, ranges in noted.items():
         yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]

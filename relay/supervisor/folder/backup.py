@@ -119,7 +119,7 @@ def _check_existing_backup(source: Path, server: Server | None, target: Path) ->
     """Refuse a folder whose rows an update would destroy."""
     try:
         earlier = json.loads((target / _MARKER).read_text())["tables"]
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         raise SettingsError(
             f"expected a new or empty folder, or a backup with its {_MARKER}, got {target}; choose another"
         ) from None

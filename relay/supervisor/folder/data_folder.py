@@ -168,7 +168,7 @@ def read_state(data_folder: Path) -> dict[str, Any] | None:
         raise SettingsError(f"{folder} cannot be read as a data folder: {error.strerror}; check --data") from error
     try:
         state = json.loads((folder / STATE_FILE).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         state = None
     if pid is None or not isinstance(state, dict) or state.get("pid") != pid:
         return {"pid": pid, "parts": []}

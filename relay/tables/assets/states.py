@@ -239,7 +239,9 @@ class StateSampler:
         rows = rows.filter(pc.field("is_final") & ~pc.field("incomplete"))
         stored = np.append(rows["start"].cast(pa.int64()).to_numpy() * 1_000, -1)
         places = stored[:-1].searchsorted(starts)
-        return np.where(stored[places] == starts, np.append(float_column(rows, "close"), np.nan)[places], np.nan)
+        closes = np.append(float_column(rows, "close"), np.nan)
+        found: Floats = np.where(stored[places] == starts, closes[places], np.nan)
+        return found
 
     def _mids(self, times: Times) -> Floats:
         best = self.best_levels(times)

@@ -210,7 +210,7 @@ def uncertain_ranges_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, File
 
 
 def _edges_to_ranges(edges: Mapping[str, list[int]]) -> FileUncertainRanges:
-    return {ticker: list(map(Range, own[::2], own[1::2])) for ticker, own in edges.items()}
+    return {ticker: list(map(Range, own[::2], own[1::2], strict=True)) for ticker, own in edges.items()}
 
 
 def uncertain_bounds_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TypeVar
 
 from pyiceberg.catalog import Catalog
 from pyiceberg.exceptions import CommitFailedException, ValidationException
@@ -19,7 +18,6 @@ from relay.tables.iceberg.internals import LeanTransaction
 
 __all__ = ["LeanTransaction", "TableBusyError", "commit"]
 
-T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _TRIES_MAX = 10
@@ -29,7 +27,7 @@ class TableBusyError(RetryableError):
     """Every try of a commit is known to have failed."""
 
 
-def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
+def commit[T](catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
     """Call ``attempt`` with the table at its head until it does not lose a race; return its result.
 
     Raises:

@@ -196,6 +196,8 @@ def write_file(
     plan = _plan_of(metadata)
     rows = conform_to_schema(rows, plan.columns)
     options = parquet_options(metadata.properties) | {"store_schema": False, "max_rows_per_page": 2 * _GROUP_ROWS}
+    # pyarrow's default is version 2, which decimal_pages does not decode.
+    options["data_page_version"] = "1.0"
     if is_compact and options["compression"] == "zstd" and options["compression_level"] is None:
         options["compression_level"] = _COMPACT_LEVEL
     encodings = smallest_encodings(rows, plan.candidates, options) if is_compact else usual_encodings(plan.candidates)

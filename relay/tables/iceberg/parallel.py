@@ -7,7 +7,6 @@ import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import cache, partial
-from typing import TypeVar
 
 import pyarrow as pa
 from pyiceberg.io import FileIO
@@ -19,8 +18,6 @@ from relay.tables.time_limits import bind_current_time_limit, check_time_limit
 
 __all__ = ["REQUESTS_MAX", "decode_in_parallel", "map_in_parallel", "prefetch"]
 
-T = TypeVar("T")
-R = TypeVar("R")
 REQUESTS_MAX = 64
 """How many files a caller should ask for at once."""
 _PREFETCHED_MAX = 1_000
@@ -28,7 +25,7 @@ _DEPTH_MAX = 4
 _THREAD = threading.local()
 
 
-def map_in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+def map_in_parallel[T, R](function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
     """Map a function over items: in threads for an object store, serially for a local disk, where the GIL limits it.
 
     Every call has ended before an error is raised, so that the caller can clean up.
@@ -44,7 +41,7 @@ def map_in_parallel(function: Callable[[T], R], items: Sequence[T], *, location:
     return [future.result() for future in futures]
 
 
-def decode_in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+def decode_in_parallel[T, R](function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
     """Like :func:`map_in_parallel`, for decoding Parquet, which also gains from several cores on a local disk."""
     if len(items) > 1 and is_local(location):
         return list(
@@ -59,7 +56,7 @@ def prefetch(io: FileIO, locations: Sequence[str]) -> None:
         map_in_parallel(lambda one: _prefetch_file(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
 
 
-def _call_within_time_limit(function: Callable[[T], R], item: T) -> R:
+def _call_within_time_limit[T, R](function: Callable[[T], R], item: T) -> R:
     check_time_limit()
     return function(item)
 

@@ -67,7 +67,7 @@ def complete_book_ranges(
         own = runs[:, bounds[place] : bounds[place + 1]]
         near = tuple(suspects.inside(part))
         key = snapshot.table_id, ticker, own.tobytes(), near, *intersect(within, [part])
-        evidence = Evidence(list(map(Run, *own[:-1].tolist())), (), snapshot.pages_of(ticker), near)
+        evidence = Evidence(list(map(Run, *own[:-1].tolist(), strict=True)), (), snapshot.pages_of(ticker), near)
         rebuilt += cached_rebuild(key, partial(proved_time, BOOK, evidence, within))
     return RangeArray.of(parts[is_plain].without(withdrawn), rebuilt).united()
 

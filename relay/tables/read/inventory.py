@@ -84,7 +84,7 @@ class _SeriesTotals:
         return np.concatenate([np.zeros((len(RUN_COLUMNS), 0), np.int64), *self.run_parts], axis=1)
 
     def run_list(self) -> list[Run]:
-        return list(map(Run, *self.runs[:-1].tolist()))
+        return list(map(Run, *self.runs[:-1].tolist(), strict=True))
 
     def add_runs(self, totals: _Columns) -> None:
         is_run = totals["first"] != NO_RUN

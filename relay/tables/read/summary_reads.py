@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -37,7 +37,6 @@ __all__ = [
     "summary_parts",
 ]
 
-T = TypeVar("T")
 _CACHE_BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 600
 _RUNS_AT_ONCE = 65_536
@@ -183,7 +182,9 @@ def holds_ticker(table: Table, ticker: str) -> bool:
     return any(_map_manifests(table, manifests, manifest_has_ticker))
 
 
-def _map_manifests(table: Table, manifests: Sequence[ManifestFile], read: Callable[[ManifestFile], T]) -> Iterator[T]:
+def _map_manifests[T](
+    table: Table, manifests: Sequence[ManifestFile], read: Callable[[ManifestFile], T]
+) -> Iterator[T]:
     step = 1 if is_local(table.location()) else REQUESTS_MAX
     for at in range(0, len(manifests), step):
         yield from map_in_parallel(read, manifests[at : at + step], location=table.location())

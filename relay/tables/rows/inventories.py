@@ -66,5 +66,5 @@ def _list_array_to_sources(lists: pa.ListArray) -> list[tuple[StoredSource, ...]
     if not len(items):
         return [()] * len(lists)
     names, rows = (items.field(name).to_pylist() for name in ("name", "rows"))
-    sources = map(StoredSource, names, rows, _list_array_to_ranges(items.field("ranges")))
+    sources = map(StoredSource, names, rows, _list_array_to_ranges(items.field("ranges")), strict=False)
     return [tuple(islice(sources, count)) for count in lists.value_lengths().to_pylist()]

@@ -99,7 +99,7 @@ class _Holes:
         first, end = self._restarts.searchsorted([after_ns, times[-1]], "right")
         edges = self._edges[slice(*self._edges.searchsorted([times[0], times[-1] + 1]))]
         # Only the ids tell where the missing trades lie among those of one timestamp.
-        at_edges = map(np.arange, times.searchsorted(edges) + 1, times.searchsorted(edges, "right"))
+        at_edges = map(np.arange, times.searchsorted(edges) + 1, times.searchsorted(edges, "right"), strict=False)
         places = np.unique(np.concatenate([times.searchsorted(self._restarts[first:end]), *at_edges]))
         number_before = -1 if open_bar is None else open_bar["last_number"][0].as_py()
         before = np.where(places > 0, numbers[places - 1], number_before)

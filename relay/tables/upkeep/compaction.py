@@ -367,7 +367,7 @@ def _rewrite_intact_files(
 ) -> list[_FileReplacement]:
     try:
         return [_rewrite_file_group(table, layout, tasks)]
-    except (DamagedFileError, FileNotFoundError):
+    except DamagedFileError, FileNotFoundError:
         problems = {one.location: one.problem for one in verify_data_files(table, [task.file for task in tasks])}
         intact = [task for task in tasks if not problems[task.file.file_path]]
         if len(intact) == len(tasks):

@@ -135,5 +135,5 @@ def _read_journal(journal: Path) -> list[_ScheduledRemoval]:
             _ScheduledRemoval(datetime.fromisoformat(due), set(locations), set(shared))
             for due, locations, shared in rows
         ]
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return []

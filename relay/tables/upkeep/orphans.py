@@ -236,7 +236,7 @@ def _table_uuid(metadata: bytes) -> str:
     try:
         text = gzip.decompress(metadata) if metadata.startswith(_GZIP_MAGIC) else metadata
         found = json.loads(text)
-    except (ValueError, OSError, EOFError):
+    except ValueError, OSError, EOFError:
         return ""
     return str(found.get("table-uuid", "")).lower() if isinstance(found, dict) else ""
 

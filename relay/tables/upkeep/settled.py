@@ -63,5 +63,5 @@ def _digest(window: ManifestWindow, basis: object) -> str:
 def _read_journal(journal: Path) -> dict[str, str]:
     try:
         return dict(json.loads(journal.read_text()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}

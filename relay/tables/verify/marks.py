@@ -107,7 +107,7 @@ def loss_marks(spans: pa.Table) -> pa.Table:
 def lost_ranges(spans: pa.Table) -> list[Range]:
     """Return the time that a check or the feed itself has marked as lost among one series' spans."""
     marks = spans.filter(pc.field("last_number") == LOSS_NUMBER)
-    return union(map(Range, marks["start_ns"].to_pylist(), marks["end_ns"].to_pylist()))
+    return union(map(Range, marks["start_ns"].to_pylist(), marks["end_ns"].to_pylist(), strict=True))
 
 
 def has_marks(catalog: Catalog, since_ns: int = 0) -> bool:

@@ -194,7 +194,7 @@ def _write_verdict_files(table: Table, rows: Sequence[dict[str, Any]]) -> list[D
 def _has_unresolved_verdicts(table: Table, task: FileScanTask) -> bool:
     try:
         rows = file_rows(table, [task], ("verdict", "rows"))
-    except (DamagedFileError, FileNotFoundError):
+    except DamagedFileError, FileNotFoundError:
         return True
     return rows["rows"].null_count > 0 or "differs" in pc.unique(rows["verdict"]).to_pylist()
 
@@ -203,5 +203,5 @@ def _readable_rows(table: Table, task: FileScanTask) -> list[dict[str, Any]]:
     """Return a file's verdicts, or none if it is damaged, so that the damage does not block a deletion."""
     try:
         return list(file_rows(table, [task]).to_pylist())
-    except (DamagedFileError, FileNotFoundError):
+    except DamagedFileError, FileNotFoundError:
         return []

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 __all__ = ["DECLARED_READS", "DeclaredRead", "PageBy", "ReadSender", "TickerScope", "reads_for", "served"]
 
 P = ParamSpec("P")
-R = TypeVar("R")
 
 
 class TickerScope(Enum):
@@ -60,7 +59,7 @@ class ReadSender:
 
 
 @dataclass(frozen=True, slots=True)
-class DeclaredRead(Generic[R]):
+class DeclaredRead[R]:
     """A method's name and arguments, with the options of :func:`served`."""
 
     name: str
@@ -112,7 +111,7 @@ def reads_for(request: ReadRequest) -> list[DeclaredRead[Any]]:
     return reads
 
 
-def served(
+def served[R](
     kind: ReadRequest.Kind,
     result: ResultCodec[R],
     *,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from relay.model.ranges import Range, from_wire, to_wire
 from relay.protocol.v1.market_pb2 import Market
@@ -52,7 +52,6 @@ __all__ = [
     "unchecked_files",
 ]
 
-R = TypeVar("R")
 _CHECKED_MAX = 1_000
 
 
@@ -64,7 +63,7 @@ class TableReply(NamedTuple):
     arguments: Mapping[str, Any]
 
 
-class ResultCodec(ABC, Generic[R]):
+class ResultCodec[R](ABC):
     """The wire format of one type of result."""
 
     @abstractmethod

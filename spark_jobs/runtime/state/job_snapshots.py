@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 import structlog
@@ -25,7 +25,7 @@ State = TypeVar("State", bound=ShardState)
 _Pending = tuple[str, int, int, int, int, int]
 
 
-class RestoredJob(NamedTuple, Generic[State]):
+class RestoredJob[State: ShardState](NamedTuple):
     """A snapshot, checked against the log as it is today.
 
     Attributes:

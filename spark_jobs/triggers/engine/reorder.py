@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -14,11 +13,10 @@ from spark_jobs.triggers.engine.values import BarEvent, MatcherRules, TickEvent
 
 __all__ = ["EventReorderBuffer"]
 
-E = TypeVar("E", TickEvent, BarEvent)
 _UNSEEN_SPANS_MAX = 256
 
 
-class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
+class EventReorderBuffer[E: (TickEvent, BarEvent)](msgspec.Struct, omit_defaults=True):
     """The state of one source's reorder buffer.
 
     Attributes:

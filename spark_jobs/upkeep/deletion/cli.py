@@ -469,7 +469,7 @@ def _audit_log_and_actor(settings: JobSettings) -> tuple[AuditLog, str]:
     """
     try:
         who = f"shell:{getpass.getuser()}"
-    except (KeyError, OSError):
+    except KeyError, OSError:
         who = f"shell:{os.getuid()}"
     if (keys := settings.open_keys()) is None:
         return AuditLog(Path(settings.checkpoint_folder).absolute().parent / "audit"), who

@@ -156,7 +156,9 @@ def check_quotes(book, rows):
     for row in rows:
         true = book.state(position_of(row))
         for side, best in (("bid", max(true.bids.items())), ("ask", min(true.asks.items()))):
-            assert (row[f"{side}_price"], row[f"{side}_amount"]) == tuple(map(from_scaled, best, true.decimals)), row
+            assert (row[f"{side}_price"], row[f"{side}_amount"]) == tuple(
+                map(from_scaled, best, true.decimals, strict=False)
+            ), row
 
 
 def check_book(book, rows):

@@ -20,7 +20,7 @@ HERE = Path(__file__).resolve().parent
 ACCELERATOR = HERE.parents[2] / "accelerator"
 HEADER = ACCELERATOR / "include" / "relay_accel.h"
 COUNT = 100_000
-STRICT = ["-std=c99", "-D_POSIX_C_SOURCE=200809L", "-Wall", "-Wextra", "-Wpedantic", "-Werror", f"-I{HEADER.parent}"]
+STRICT = ["-std=c23", "-D_POSIX_C_SOURCE=200809L", "-Wall", "-Wextra", "-Wpedantic", "-Werror", f"-I{HEADER.parent}"]
 
 
 def tool(name: str) -> str:
@@ -166,7 +166,7 @@ def test_every_declared_function_is_exported_and_nothing_else(libraries):
     assert "ra_publish" in declared
 
 
-@pytest.mark.parametrize(("language", "standard"), [("c", "c99"), ("c", "c17"), ("c++", "c++11")])
+@pytest.mark.parametrize(("language", "standard"), [("c", "c99"), ("c", "c23"), ("c++", "c++11"), ("c++", "c++23")])
 def test_the_header_stands_alone_in_c_and_in_cpp(language, standard, tmp_path):
     source = tmp_path / "alone.c"
     source.write_text(

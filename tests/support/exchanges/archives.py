@@ -106,7 +106,9 @@ class ArchiveLake(Lake):
         for time_ns, cursor in zip(times, sampled(stretches, times), strict=True):
             levels = cursor.levels
             sides = (levels.side(is_ask, 0, depth) for is_ask in (False, True))
-            found = tuple([tuple(map(from_scaled, level, levels.decimals)) for level in side] for side in sides)
+            found = tuple(
+                [tuple(map(from_scaled, level, levels.decimals, strict=False)) for level in side] for side in sides
+            )
             assert found == step_levels(self.market.book.state(self.market.book.position_at(time_ns)), depth)
 
     def true_trades(self, span):

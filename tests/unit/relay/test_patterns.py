@@ -239,7 +239,7 @@ def test_a_registration_is_checked_whole():
 def test_any_bytes_are_a_pattern_or_are_refused(data):
     try:
         compile_pattern(trigger_pb2.Pattern.FromString(data))
-    except (DecodeError, PatternError):
+    except DecodeError, PatternError:
         return
 
 

@@ -65,9 +65,8 @@ impl BatchBuilder {
         headers: Option<Vec<(PyBackedStr, Option<PyBackedBytes>)>>,
         limit: usize,
     ) -> PyResult<bool> {
-        let headers = headers
-            .map(|all| encode_headers(all.iter().map(|(name, value)| (&**name, value.as_deref()))))
-            .unwrap_or_default();
+        let headers =
+            headers.map_or_default(|all| encode_headers(all.iter().map(|(name, value)| (&**name, value.as_deref()))));
         self.push_object(
             value,
             &Record { time_ms: time_ms.unwrap_or_else(now_ms), key, headers: &headers, ..Record::default() },

@@ -79,7 +79,7 @@ impl Drop for ServerHandle {
 impl ServerHandle {
     fn with<T: Default>(&self, work: impl FnOnce(&Server) -> T) -> PyResult<T> {
         self.owner.check("server")?;
-        Ok(self.server.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(work).unwrap_or_default())
+        Ok(self.server.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map_or_default(work))
     }
 }
 

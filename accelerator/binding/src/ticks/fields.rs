@@ -60,7 +60,7 @@ fn empty(fields: &[Field]) -> PyResult<FieldColumns> {
 fn buffers<'py>(py: Python<'py>, columns: &FieldColumns) -> PyResult<Vec<Buffers<'py>>> {
     let words = |numbers: &[i64]| {
         PyBytes::new_with(py, 8 * numbers.len(), |bytes| {
-            for (word, number) in bytes.chunks_exact_mut(8).zip(numbers) {
+            for (word, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
                 word.copy_from_slice(&number.to_ne_bytes());
             }
             Ok(())

@@ -173,7 +173,7 @@ impl IngestLanes {
 
     fn drain(&mut self, symbol: &str, is_batched: bool) -> Vec<LogRecord> {
         let ticks::IngestLanes::Trades(_, lanes) = &mut self.lanes else { return Vec::new() };
-        let records = lanes.get_mut(symbol.as_bytes()).map(|lane| lane.drain(is_batched)).unwrap_or_default();
+        let records = lanes.get_mut(symbol.as_bytes()).map_or_default(|lane| lane.drain(is_batched));
         records.into_iter().map(|one| (one.value, one.first, one.last, one.newest_ns, one.received_ns)).collect()
     }
 

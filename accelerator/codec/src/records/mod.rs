@@ -89,6 +89,7 @@ pub trait FixedRecord: Copy {
         if end > buffer.len() {
             return Err(RecordError::Short { offset: 0, length: end, left: buffer.len() });
         }
+        #[expect(clippy::chunks_exact_to_as_chunks, reason = "an associated constant cannot be a const argument")]
         for (record, bytes) in records.iter().zip(buffer.chunks_exact_mut(Self::LENGTH)) {
             record.write(bytes);
         }
@@ -104,6 +105,7 @@ pub trait FixedRecord: Copy {
             return Err(RecordError::NotWhole { length: Self::LENGTH, actual: bytes.len() });
         }
         let places = (0..).step_by(Self::LENGTH);
+        #[expect(clippy::chunks_exact_to_as_chunks, reason = "an associated constant cannot be a const argument")]
         let decoded = bytes.chunks_exact(Self::LENGTH).zip(places);
         decoded.map(|(one, at)| Self::decode(one).map_err(|error| error.behind(at))).collect()
     }

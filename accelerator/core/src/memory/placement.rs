@@ -48,6 +48,6 @@ mod tests {
 
     #[test]
     fn this_thread_may_run_somewhere() {
-        assert!(!Placement::current().cpus_allowed.is_empty());
+        assert_ne!(Placement::current().cpus_allowed, "");
     }
 }

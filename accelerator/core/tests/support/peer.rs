@@ -54,8 +54,8 @@ fn main() -> Result<(), Error> {
             let mut transmitter = SharedBroadcast::open(&directory, &name, options)?.transmitter()?;
             let mut bytes = vec![0; transmitter.payload_length_max()];
             say("ready");
-            for n in number.. {
-                bytes.chunks_exact_mut(8).for_each(|word| word.copy_from_slice(&n.to_le_bytes()));
+            for n in number..=u64::MAX {
+                bytes.as_chunks_mut::<8>().0.iter_mut().for_each(|word| word.copy_from_slice(&n.to_le_bytes()));
                 transmitter.transmit(1, &bytes).expect("a record");
             }
             unreachable!("numbers do not end")
@@ -87,7 +87,7 @@ fn message(writer: u64, number: u64) -> Vec<u8> {
 
 fn write_for_ever<G: Geometry>(producer: &mut FrameProducer<G>, writer: u64) -> ! {
     say("ready");
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         let bytes = message(writer, number);
         if number % 3 == 0 {
             while producer
@@ -126,7 +126,7 @@ fn say_number(bytes: &[u8]) {
 fn mpsc_write(ring: &SharedMpscRing, writer: u64) -> ! {
     let mut producer = ring.producer().expect("a slot");
     say("ready");
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         let bytes = message(writer, number);
         while producer
             .claim(1, bytes.len())

@@ -190,8 +190,7 @@ impl Group {
         if self.state == State::CompletingRebalance && index == 0 {
             for member in &mut self.members {
                 let assigned = assignments.iter().find(|(id, _)| *id == member.join.member_id);
-                member.assignment =
-                    Some((self.generation, assigned.map(|(_, bytes)| bytes.to_vec()).unwrap_or_default()));
+                member.assignment = Some((self.generation, assigned.map_or_default(|(_, bytes)| bytes.to_vec())));
             }
             self.enter(State::Stable, now_ms);
         }

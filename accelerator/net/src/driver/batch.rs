@@ -59,7 +59,7 @@ impl<const N: usize> Call<N> {
 /// Passes waiting datagrams to `handle`. Returns whether there may be more.
 pub(super) fn receive(socket: &Socket, buffer: &mut [u8], mut handle: impl FnMut(SocketAddr, &[u8])) -> bool {
     let mut call = Call::<RECEIVE_SLOTS>::new();
-    for (slot, bytes) in buffer.chunks_exact_mut(SLOT_LENGTH).enumerate() {
+    for (slot, bytes) in buffer.as_chunks_mut::<SLOT_LENGTH>().0.iter_mut().enumerate() {
         call.fill(slot, bytes.as_mut_ptr(), bytes.len(), true);
     }
     // SAFETY: every pointer leads into `call` or `buffer`, with its true length, and both outlive the call.

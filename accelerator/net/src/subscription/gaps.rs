@@ -165,6 +165,6 @@ mod tests {
         gaps.fill(64..96, SECOND);
         assert_eq!(naks(&mut gaps), [0]);
         gaps.fill(128..160, SECOND);
-        assert!(naks(&mut gaps).is_empty());
+        assert_eq!(naks(&mut gaps), [0; 0]);
     }
 }

@@ -65,7 +65,7 @@ def _unpack(kind: int, data: bytes) -> Any:
         return int.from_bytes(data, "little", signed=kind < Kind.UINT8)
     try:
         return data.decode() if kind == Kind.STRING else struct.unpack(_FORMATS[kind], data)[0]
-    except (KeyError, UnicodeDecodeError, struct.error):
+    except KeyError, UnicodeDecodeError, struct.error:
         return data
 
 

@@ -96,7 +96,7 @@ class MessageBatch:
             return nulls.slice(0, count) if 0 < count <= len(nulls) else pa.nulls(count, kind)
 
         offsets, times, *binary = map(pa.py_buffer, self._records.buffers())
-        columns = map(column, kinds, ([None, offsets], [None, times], binary[:3], binary[3:]))
+        columns = map(column, kinds, ([None, offsets], [None, times], binary[:3], binary[3:]), strict=False)
         return pa.RecordBatch.from_arrays(list(columns), schema=schema)
 
 

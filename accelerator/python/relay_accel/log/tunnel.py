@@ -28,7 +28,7 @@ class Tunnel:
         if program is None:
             raise invalid(
                 f"QUIC and the TLS port need the program {_PROGRAM}, which is not installed by default; "
-                "run `make tunnel` in the Market Relay checkout (needs Rust 1.88 or later)",
+                "run `make tunnel` in the Market Relay checkout (needs Rust 1.100 or later)",
                 code="NOT_INSTALLED",
             )
         self._owner = Owner("tunnel")

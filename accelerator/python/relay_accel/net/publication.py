@@ -15,7 +15,7 @@ from relay_accel.net.endpoint import UdpEndpoint, countdown, resolve
 from relay_accel.outcome import Outcome
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 __all__ = ["Publication", "PublicationState"]
 

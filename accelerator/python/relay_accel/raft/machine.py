@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from relay_accel._raft import read_folder
 from relay_accel.raft.arguments import check_bytes, holds_node
@@ -11,16 +11,14 @@ from relay_accel.raft.errors import invalid
 
 __all__ = ["StateMachine", "recover", "snapshot_of"]
 
-T_co = TypeVar("T_co", covariant=True)
 
-
-class StateMachine(Protocol[T_co]):
+class StateMachine[T](Protocol):
     """The application state that Raft replicates.
 
     Methods are never called concurrently; an exception stops the node.
     """
 
-    def apply(self, command: bytes, /) -> T_co:
+    def apply(self, command: bytes, /) -> T:
         """Carry out a command, deterministically: no clock, no random numbers. Return a refusal, do not raise it."""
 
     def snapshot(self) -> bytes:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from relay_accel._native import AccelError, ArgumentError, BusyError, Counters
 from relay_accel._raft import NodeHandle
@@ -23,7 +23,6 @@ from relay_accel.raft.status import Member, Status
 
 __all__ = ["Node", "StateMachine", "recover"]
 
-T = TypeVar("T")
 _POLL_S = 0.05
 _ANSWER_S_MIN = 0.5
 _SNAPSHOT_RETRY_S = 5.0
@@ -34,7 +33,7 @@ _BUSY = "the state machine is busy"
 _OUTCOME_UNKNOWN = "this node stopped leading before the command was committed; it may still take effect"
 
 
-class Node(Generic[T]):
+class Node[T]:
     """One member of a Raft cluster. Thread-safe.
 
     Args:

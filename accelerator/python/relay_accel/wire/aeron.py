@@ -16,7 +16,7 @@ from relay_accel._wire import TermPositions
 from relay_accel.wire.value import WireValue, refusal
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 __all__ = [
     "FRAME_ALIGNMENT",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from relay_accel import _wire
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 __all__ = ["Compression", "decompress"]
 

@@ -23,7 +23,7 @@ pub struct Log {
 
 impl Log {
     pub(super) fn new(snapshot: Option<Snapshot>, entries: Vec<Entry>) -> Self {
-        let (base, members) = snapshot.as_ref().map(|one| (one.at, one.members.clone())).unwrap_or_default();
+        let (base, members) = snapshot.as_ref().map_or_default(|one| (one.at, one.members.clone()));
         let (last, configurations) = (base.index + entries.len() as u64, vec![(base.index, members)]);
         let mut log = Self {
             snapshot,

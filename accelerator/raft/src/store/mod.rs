@@ -98,7 +98,7 @@ impl Store {
             }
             corrupt.push(name);
         }
-        let base = snapshot.as_ref().map(|snapshot| snapshot.at).unwrap_or_default();
+        let base = snapshot.as_ref().map_or_default(|snapshot| snapshot.at);
         if let Some(&first) = wal::segments(&*disk)?.first().filter(|first| **first > base.index + 1) {
             let what = format!("the log starts at entry {first}, but valid snapshots end at {}", base.index);
             return Err(Error::Damaged(disk.path(corrupt.first().unwrap_or(&wal::name(first))), what));

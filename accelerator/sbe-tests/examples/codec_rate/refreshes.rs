@@ -184,7 +184,7 @@ fn by_hand_into(from: &Refresh, buffer: &mut [u8; LENGTH]) -> usize {
     buffer[8..28].copy_from_slice(&from.request);
     buffer[28..36].copy_from_slice(&from.time.to_le_bytes());
     buffer[36..40].copy_from_slice(&[ENTRY_LENGTH as u8, 0, ENTRIES as u8, 0]);
-    for (to, from) in buffer[40..].chunks_exact_mut(ENTRY_LENGTH).zip(&from.entries) {
+    for (to, from) in buffer[40..].as_chunks_mut::<ENTRY_LENGTH>().0.iter_mut().zip(&from.entries) {
         to[0] = from.action;
         to[1] = from.kind;
         to[2..8].copy_from_slice(&from.symbol);

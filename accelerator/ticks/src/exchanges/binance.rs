@@ -13,7 +13,7 @@ pub(super) fn trade<'a>(json: &mut Scanner<'a>, stream: &[u8], id_key: &[u8]) ->
             b"s" => fields.symbol = value.text()?,
             b"p" => fields.price = value.text()?,
             b"q" => fields.amount = value.text()?,
-            b"t" | b"a" => fields.number = Some(value.integer()?).filter(|_| key == id_key).or(fields.number),
+            b"t" | b"a" => fields.number = (key == id_key).then_some(value.integer()?).or(fields.number),
             b"T" => fields.time_ns = time_of(value.integer()?),
             // Whether the buyer was the maker.
             b"m" => fields.taker_buy = Some(!value.flag()?),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from relay.errors import SettingsError
 from relay.model.periods import MINUTE_NS, SECOND_NS, format_period
@@ -41,7 +41,6 @@ __all__ = [
     "warned",
 ]
 
-_Result = TypeVar("_Result", AssetSamples, AssetSummary)
 _NOTICES_MAX = 5
 _STORING_NS = MINUTE_NS
 """By default a range ends this long ago, because newer rows may not be stored and would make every total null."""
@@ -104,7 +103,7 @@ def read_asset(
     return AssetSamples((*failures, *notices), is_simulated, grid)
 
 
-def warned(result: _Result) -> _Result:
+def warned[Result: (AssetSamples, AssetSummary)](result: Result) -> Result:
     """Return a result after a warning of its notices, which a frame would no longer have."""
     if result.warning:
         warn_caller(result.warning, AssetWarning)

@@ -44,7 +44,7 @@ class LiveSampler:
 
     def samples(
         self, subscribe: Callable[..., Subscription[Any]], books: Callable[..., Subscription[Any]]
-    ) -> Generator[AssetSamples, None, None]:
+    ) -> Generator[AssetSamples]:
         """Yield samples until the generator or the client is closed."""
         with ExitStack() as opened:
             cores = [opened.enter_context(one)._core for one in self._subscriptions(subscribe, books)]
@@ -58,7 +58,7 @@ class LiveSampler:
 
     async def async_samples(
         self, subscribe: Callable[..., AsyncSubscription[Any]], books: Callable[..., AsyncSubscription[Any]]
-    ) -> AsyncGenerator[AssetSamples, None]:
+    ) -> AsyncGenerator[AssetSamples]:
         """Like :meth:`samples`, in an event loop."""
         async with AsyncExitStack() as opened:
             subscriptions = self._subscriptions(subscribe, books)

@@ -148,7 +148,7 @@ class AssetCalls:
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
         timeout: float | None = None,
-    ) -> Generator[AssetSamples, None, None]:
+    ) -> Generator[AssetSamples]:
         """Yield the rows of ``across`` for the present.
 
         It subscribes to the markets and kinds that are stored when it starts, and ends when it is closed. Volume and
@@ -173,7 +173,7 @@ class AssetCalls:
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
         timeout: float | None = None,
-    ) -> Generator[AssetSummary, None, None]:
+    ) -> Generator[AssetSummary]:
         """Yield the rows of ``best_quotes`` for the present.
 
         A market whose feed is down, mute or late is absent.
@@ -275,7 +275,7 @@ class AsyncAssetCalls:
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
         timeout: float | None = None,
-    ) -> AsyncGenerator[AssetSamples, None]:
+    ) -> AsyncGenerator[AssetSamples]:
         """Yield the rows of ``across`` for the present; see :meth:`relay_client.Client.live_across`."""
         query = AssetQuery.of(
             asset, quote=quote, depth_bps=depth_bps, funding_period=funding_period, include=include, exclude=exclude
@@ -296,7 +296,7 @@ class AsyncAssetCalls:
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
         timeout: float | None = None,
-    ) -> AsyncGenerator[AssetSummary, None]:
+    ) -> AsyncGenerator[AssetSummary]:
         """Yield the rows of ``best_quotes`` for the present; see :meth:`relay_client.Client.live_best_quotes`."""
         query = AssetQuery.of(asset, quote=quote, include=include, exclude=exclude)
         every_ns = parse_interval_ns(every)

@@ -3,35 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Protocol, cast, overload
 
 from relay_client.ticker_lists import ByTicker, Tickers
 
 __all__ = ["async_by_ticker", "by_ticker"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-class _Method(Protocol[P, T]):
+class _Method[**P, T](Protocol):
     @overload
     def __call__(self, ticker: str, *args: P.args, **kwargs: P.kwargs) -> T: ...
     @overload
     def __call__(self, ticker: list[str] | tuple[str, ...], *args: P.args, **kwargs: P.kwargs) -> ByTicker[T]: ...
 
 
-class _AsyncMethod(Protocol[P, T]):
+class _AsyncMethod[**P, T](Protocol):
     @overload
     async def __call__(self, ticker: str, *args: P.args, **kwargs: P.kwargs) -> T: ...
     @overload
     async def __call__(self, ticker: list[str] | tuple[str, ...], *args: P.args, **kwargs: P.kwargs) -> ByTicker[T]: ...
 
 
-def by_ticker(method: Callable[Concatenate[Any, Tickers, P], T]) -> _Method[P, T]:
+def by_ticker[**P, T](method: Callable[Concatenate[Any, Tickers, P], T]) -> _Method[P, T]:
     """Mark a method that is annotated with the result for one ticker."""
     return cast("_Method[P, T]", method)
 
 
-def async_by_ticker(method: Callable[Concatenate[Any, Tickers, P], Coroutine[Any, Any, T]]) -> _AsyncMethod[P, T]:
+def async_by_ticker[**P, T](
+    method: Callable[Concatenate[Any, Tickers, P], Coroutine[Any, Any, T]],
+) -> _AsyncMethod[P, T]:
     """Like :func:`by_ticker`, for a coroutine."""
     return cast("_AsyncMethod[P, T]", method)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from relay_client.ccxt.patch import Attachment
 from relay_client.ccxt.source import RelaySource
 from relay_client.client import Client
@@ -11,10 +9,8 @@ from relay_client.common.arguments import flag
 
 __all__ = ["attach"]
 
-E = TypeVar("E")
 
-
-def attach(exchange: E, *, client: Client | None = None, simulated: bool = False) -> E:
+def attach[E](exchange: E, *, client: Client | None = None, simulated: bool = False) -> E:
     """Serve the candles, trades and order books of a sync, async or pro ccxt object from the relay, and return it.
 
     Orders, balances and keys never touch the relay. The call blocks until the relay has answered.

@@ -44,7 +44,7 @@ def command(asset: str | None, timeout: int | None, *, as_json: bool, **options:
     lines = [("asset", "market", "multiplier", "evidence", ""), *map(_cells, rows)]
     widths = [max(len(line[column]) for line in lines) for column in range(4)]
     for *cells, note in lines:
-        click.echo("  ".join([*map(str.ljust, cells, widths), note]).rstrip())
+        click.echo("  ".join([*map(str.ljust, cells, widths, strict=False), note]).rstrip())
 
 
 def _cells(row: Mapping[str, Any]) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -29,10 +29,9 @@ __all__ = [
 
 _WAITING_NOTICE_S = 2.0
 _TIMEOUT_HELP = "Timeout. [default: 30 for the relay to answer, 900 for bars; see the client's settings]"
-F = TypeVar("F", bound=Callable[..., Any])
 
 
-def connection_options(command: F) -> F:
+def connection_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options for the relay's address."""
     options = (
         click.option("--host", help="Host of the relay. [default: RELAY_CLIENT_HOST, the file, 127.0.0.1]"),
@@ -46,7 +45,7 @@ def connection_options(command: F) -> F:
     return command
 
 
-def range_options(command: F) -> F:
+def range_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options that select bars."""
     times = "ISO 8601 with Z or an offset; a date alone is midnight UTC"
     options = (

@@ -89,6 +89,6 @@ def _day_lines(day: VerifiedDay) -> Iterator[str]:
 def _format_witness_ratio(difference: Difference) -> str:
     try:
         ratio = Decimal(difference.stored.removeprefix("about ")) / Decimal(difference.witnessed)
-    except (InvalidOperation, ZeroDivisionError):
+    except InvalidOperation, ZeroDivisionError:
         return ""
     return f", {ratio:.3g} times the witness's"

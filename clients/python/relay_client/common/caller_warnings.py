@@ -9,7 +9,7 @@ __all__ = ["warn_caller"]
 
 
 def warn_caller(text: str, category: type[Warning]) -> None:
-    """Warn at the nearest line outside this package. Python 3.11 has no ``skip_file_prefixes``."""
+    """Warn at the nearest line outside this package."""
     frame = inspect.currentframe()
     level = 1
     while frame is not None and frame.f_globals.get("__name__", "").startswith("relay_client."):

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import chain
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -31,7 +31,7 @@ STANDARD_OUTPUT = Path("-")
 _CSV_CHUNK_ROWS = 8_192
 _CSV_CHUNK_BYTES = 2 << 20
 """The most bytes of rows that are converted to CSV in one step."""
-Rows: TypeAlias = pa.Table | pa.RecordBatch
+type Rows = pa.Table | pa.RecordBatch
 
 
 @contextmanager

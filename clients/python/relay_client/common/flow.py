@@ -48,19 +48,19 @@ def wait_for_one(futures: Sequence[Future[Any]], *, timeout_s: float | None = No
     yield WaitStep(futures, timeout_s, is_one_enough=True)
 
 
-def result_of(future: Future[T]) -> Flow[T]:
+def result_of[T](future: Future[T]) -> Flow[T]:
     """Wait for a future, and return its result or raise its error."""
     yield WaitStep([future])
     return future.result()
 
 
-def call(function: Callable[[], T]) -> Flow[T]:
+def call[T](function: Callable[[], T]) -> Flow[T]:
     """Run a blocking function as a step of a flow, and return its result."""
     result: T = yield BlockingStep(function)
     return result
 
 
-def run(flow: Flow[T], timeout_s: float | None = None) -> T:
+def run[T](flow: Flow[T], timeout_s: float | None = None) -> T:
     """Run a flow in the calling thread. Ctrl-C is raised inside the flow, at its current step.
 
     Args:
@@ -70,13 +70,13 @@ def run(flow: Flow[T], timeout_s: float | None = None) -> T:
         return _run_steps(flow)
 
 
-async def run_async(flow: Flow[T], timeout_s: float | None = None) -> T:
+async def run_async[T](flow: Flow[T], timeout_s: float | None = None) -> T:
     """Run a flow in the running loop, with blocking steps in a thread. Cancelling ends it at its current step."""
     with time_limit(seconds("timeout", timeout_s, inf)):
         return await _run_steps_async(flow)
 
 
-def _run_steps(flow: Flow[T]) -> T:
+def _run_steps[T](flow: Flow[T]) -> T:
     answer: Any = None
     error: BaseException | None = None
     while True:
@@ -95,7 +95,7 @@ def _run_steps(flow: Flow[T]) -> T:
             error = raised
 
 
-async def _run_steps_async(flow: Flow[T]) -> T:
+async def _run_steps_async[T](flow: Flow[T]) -> T:
     answer: Any = None
     error: BaseException | None = None
     while True:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -62,7 +62,6 @@ from relay_client.engine.control.session import CORRELATION_BYTES, SessionEngine
 
 __all__ = ["GatewaySession", "PendingResult"]
 
-T = TypeVar("T")
 _BURST = 256
 _IDLE_NS = 1_000_000_000
 _THREAD_JOIN_S = 10.0
@@ -70,7 +69,7 @@ SessionTask = Callable[[int], Iterable[Command]]
 
 
 @dataclass(frozen=True, slots=True)
-class PendingResult(Generic[T]):
+class PendingResult[T]:
     """A pending result. ``future`` may be awaited from any thread or loop."""
 
     key: int

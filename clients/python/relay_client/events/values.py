@@ -100,7 +100,7 @@ class UserEvent:
         """The data as JSON, with fractions as ``Decimal``; the bytes if it is not JSON."""
         try:
             return json.loads(self.data.decode(), parse_float=Decimal)
-        except (ValueError, ArithmeticError, RecursionError):
+        except ValueError, ArithmeticError, RecursionError:
             return self.data
 
     def acknowledge(self) -> None:

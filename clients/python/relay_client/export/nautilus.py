@@ -31,7 +31,7 @@ _LAST_FLAG = 128
 _SNAPSHOT_FLAG = 32
 _FOLDERS = {"book": "order_book_deltas", "quote": "quote_tick", "tick": "trade_tick", "funding": "funding_rate_update"}
 _EARLIER_BOOK_FOLDER = "order_book_delta"
-"""The name of the book folder in NautilusTrader 1.221, the last version for Python 3.11."""
+"""The name of the book folder in NautilusTrader 1.221."""
 _LIMITS = ("lot_size", "max_quantity", "min_quantity", "max_notional", "min_notional", "max_price", "min_price")
 _Columns = dict[str, pa.Array]
 

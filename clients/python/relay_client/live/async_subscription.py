@@ -7,7 +7,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from relay.errors import PeerError, RelayError
 from relay_client.common.arguments import batch_kind
@@ -15,7 +15,7 @@ from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.session import GatewaySession
 from relay_client.live.callbacks import run_callback_loop_async
 from relay_client.live.cancellation import CancelSafeIterator, ShieldedStartup
-from relay_client.live.core import Item, SubscriptionCore
+from relay_client.live.core import FeedItem, SubscriptionCore
 from relay_client.live.options import SubscriptionPlan, TopicsLike, plan_with_topics
 from relay_client.values.feed_events import FeedEvent
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncSubscription", "take"]
 
 
-class AsyncSubscription(Generic[Item]):
+class AsyncSubscription[Item = FeedItem]:
     """Live data in a running loop; see :class:`relay_client.Subscription` for what it yields.
 
     It starts when it is iterated, awaited or entered. One task at a time may iterate; a slow one never blocks the
@@ -125,7 +125,7 @@ class AsyncSubscription(Generic[Item]):
                             break
                         if due.when() is None and (left_s := batcher.remaining_s) is not None:
                             due.reschedule(asyncio.get_running_loop().time() + left_s)
-            except (TimeoutError, RelayError):
+            except TimeoutError, RelayError:
                 # The buffer raises its error again after the last rows have been yielded.
                 if batcher.remaining_s is None:
                     raise

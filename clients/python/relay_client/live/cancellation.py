@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 __all__ = ["CancelSafeIterator", "ShieldedStartup"]
 
-T = TypeVar("T")
 
-
-class CancelSafeIterator(Generic[T]):
+class CancelSafeIterator[T]:
     """An async iterator that calls a function for each item. Unlike a generator, it survives a cancellation."""
 
     def __init__(self, next_item: Callable[[], Awaitable[T]]) -> None:

@@ -102,8 +102,8 @@ class Playback:
 
     def take(self, *, with_events: bool) -> Item | FeedEvent | None:
         """Return the next loaded item, or None. Without ``with_events``, events are set aside for :meth:`events`."""
-        item: Item | FeedEvent
-        for item in self._window_items():
+        items: Iterator[Item | FeedEvent] = self._window_items()
+        for item in items:
             if with_events or not isinstance(item, FeedEvent):
                 return item
             self.note(item)

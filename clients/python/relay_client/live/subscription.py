@@ -8,14 +8,14 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from relay.errors import PeerError, SettingsError
 from relay_client.common.arguments import batch_kind, flag
 from relay_client.common.arguments import callback as check_callback
 from relay_client.connection.session import GatewaySession
 from relay_client.live.callbacks import run_callback_loop, run_callbacks
-from relay_client.live.core import FeedItem, Item, SubscriptionCore
+from relay_client.live.core import FeedItem, SubscriptionCore
 from relay_client.live.options import SubscriptionPlan, TopicsLike, plan_with_topics
 from relay_client.values.feed_events import FeedEvent
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["FeedItem", "Subscription"]
 
 
-class Subscription(Generic[Item]):
+class Subscription[Item = FeedItem]:
     """Live data of one or more topics, from :meth:`relay_client.Client.subscribe`.
 
     Iterating yields **data only** (:class:`Tick`, :class:`Bar`), in order, and ends when the subscription or the client

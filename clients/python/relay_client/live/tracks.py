@@ -80,11 +80,14 @@ class MergedSlices:
     def times(self) -> np.ndarray:
         """Return, for each item in order, the time at which it is played."""
         times: np.ndarray = np.concatenate([page.times[start:end] for page, start, end in self.parts])
-        return times.take(self.order)
+        ordered: np.ndarray = times.take(self.order)
+        return ordered
 
     def part_indices(self) -> np.ndarray:
         """Return, for each item in order, the index of its part."""
-        return np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts]).take(self.order)
+        indices = np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts])
+        ordered: np.ndarray = indices.take(self.order)
+        return ordered
 
     def items(self) -> tuple[list[Any], Iterator[Any], Iterator[Any]]:
         """Return a list with one entry per item, an iterator over that list, and an iterator over the items.

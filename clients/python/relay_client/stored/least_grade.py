@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from relay.errors import SettingsError
 from relay.model.grades import Grade, parse_grade
@@ -27,11 +27,10 @@ from relay_client.values.completeness import Completeness
 
 __all__ = ["check_gradable", "with_least_grade"]
 
-T = TypeVar("T")
 _Books = BookUpdates | BookSamples | QuoteSamples
 
 
-def with_least_grade(context: ClientContext, reading: Flow[T], grade: str) -> Flow[T]:
+def with_least_grade[T](context: ClientContext, reading: Flow[T], grade: str) -> Flow[T]:
     """Read the result of one ticker or several, and report its time below a grade as missing."""
     least = parse_grade(grade)
     found = yield from reading

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from relay.errors import RelayError
 from relay.model.kinds.kind import Kind
@@ -68,7 +68,6 @@ __all__ = [
     "with_lifetime_warnings",
 ]
 
-R = TypeVar("R", bound=StoredRecords[Any])
 _LOG = logging.getLogger(__name__)
 _CACHE_S = 60
 _SINGLE_READS_MAX = 8
@@ -246,7 +245,7 @@ def possibly_ended_tickers(context: ClientContext, tickers: Collection[str]) -> 
     return found.intersection(tickers)
 
 
-def with_lifetime_warnings(context: ClientContext, reading: Flow[R]) -> Flow[R]:
+def with_lifetime_warnings[R: StoredRecords[Any]](context: ClientContext, reading: Flow[R]) -> Flow[R]:
     """Read the records of one or more tickers, and warn of time when they were not listed. No row is removed."""
     found = yield from reading
     return (yield from map_results(found, lambda records: _with_lifetime_warning(context, records)))
@@ -290,7 +289,7 @@ def records_in_life(
     )
 
 
-def _with_lifetime_warning(context: ClientContext, found: R) -> Flow[R]:
+def _with_lifetime_warning[R: StoredRecords[Any]](context: ClientContext, found: R) -> Flow[R]:
     life = yield from _read_lifetime(context, found.ticker, is_fresh=False)
     if not life.failure:
         found = _with_report(found, (yield from limit_report_to_lifetime(context, found.completeness, found.kind)))
@@ -422,7 +421,7 @@ def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
     return rows.filter(pc.invert(starts_in_ranges_mask(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
 
 
-def _clear_missing_after_end(found: R, ended: Sequence[Range]) -> R:
+def _clear_missing_after_end[R: StoredRecords[Any]](found: R, ended: Sequence[Range]) -> R:
     known = ranges_without_due_funding(found.to_arrow(), ended)
     return _with_report(found, _without_missing(found.completeness, known))
 
@@ -441,7 +440,7 @@ def _without_missing(report: Completeness, empty: Sequence[Range]) -> Completene
     )
 
 
-def _with_report(found: R, report: Completeness) -> R:
+def _with_report[R: StoredRecords[Any]](found: R, report: Completeness) -> R:
     """Return the records with a report that lacks less, and without a fetch's warning about the explained time."""
     is_explained = bool(found.missing) and not report.missing_ranges and found.warning.startswith(ErrorCode.NO_DATA)
     return replace(found, completeness=report, warning="" if is_explained else found.warning)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
@@ -20,12 +20,11 @@ if TYPE_CHECKING:
 
 __all__ = ["StoredRecords", "rows_to_records"]
 
-T = TypeVar("T")
 _ROWS_AT_ONCE = 4_096
 
 
 @dataclass(frozen=True, slots=True, repr=False, eq=False)
-class StoredRecords(Tabular, Generic[T]):
+class StoredRecords[T](Tabular):
     """The stored records of one ticker and kind, ascending by ``time``.
 
     That is the exchange's time, or the time of receipt where the exchange sends none.

@@ -48,7 +48,10 @@ class TickPage:
         for name, (units, decimals) in self._units.items():
             if decimals is None:
                 each = [decimals_needed((number,)) for number in self.values[name]]
-                found[name] = np.array(list(map(to_scaled, self.values[name], each))), np.array(each, np.int32)
+                found[name] = (
+                    np.array(list(map(to_scaled, self.values[name], each, strict=False))),
+                    np.array(each, np.int32),
+                )
             else:
                 found[name] = units, np.full(len(units), decimals, np.int32)
         return found

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
 
@@ -54,7 +54,7 @@ __all__ = [
     "resolved_pattern",
 ]
 
-PatternLike: TypeAlias = PatternBuilder | trigger_pb2.Pattern
+PatternLike = PatternBuilder | trigger_pb2.Pattern
 BUFFER_MAX = 10_000
 _BUFFER_BOUND = 10_000_000
 _TRIGGERS_BOUND = 100_000
@@ -164,7 +164,7 @@ class TriggerStream:
         self.buffer.close()
 
 
-TriggersLike: TypeAlias = str | Trigger | Iterable[str | Trigger]
+TriggersLike = str | Trigger | Iterable[str | Trigger]
 
 
 def open_stream(

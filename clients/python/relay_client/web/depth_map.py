@@ -41,7 +41,7 @@ def _grouped_amounts(cursor: BookCursor, rows: PriceRows) -> list[float]:
     levels = cursor.levels
     price_unit, amount_unit = (10**decimals for decimals in levels.decimals)
     low, high = (min(int(row * rows.step * price_unit), INT64_MAX) for row in (max(0, rows.first - 1), rows.end + 1))
-    bids, asks = map(min, known_counts(levels, cursor.bounds), known_counts(levels, (low, high)))
+    bids, asks = map(min, known_counts(levels, cursor.bounds), known_counts(levels, (low, high)), strict=False)
     known = np.array([*levels.side(False, 0, bids), *levels.side(True, 0, asks)], np.float64).reshape(-1, 2)
     places = np.floor(known[:, 0] / price_unit / rows.step + 0.5) - rows.first
     is_shown = (places >= 0) & (places < rows.end - rows.first)

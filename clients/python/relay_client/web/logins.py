@@ -107,15 +107,15 @@ class Logins:
             del sessions[next(iter(sessions))]
         sessions[session_id] = lookup
         claims = {"sub": caller.name, "jti": session_id, "exp": int(self._clock()) + SESSION_SECONDS}
-        return jwt.encode(claims, self._secret, "HS256")
+        return jwt.encode(claims, jwt.Key.from_secret(self._secret), "HS256")
 
     def _claims(self, session: str) -> tuple[str, str]:
         import jwt
 
         try:
             # The expiry is checked below, against the given clock.
-            claims = jwt.decode(session, self._secret, ["HS256"], options={"verify_exp": False})
-        except (jwt.InvalidTokenError, RecursionError):
+            claims = jwt.decode(session, jwt.Key.from_secret(self._secret), ["HS256"], options={"verify_exp": False})
+        except jwt.InvalidTokenError, RecursionError:
             return "", ""
         return (claims["sub"], claims["jti"]) if self._clock() < claims["exp"] + SKEW_SECONDS else ("", "")
 
@@ -129,6 +129,6 @@ class Logins:
     def _read_tokens(self) -> list[str]:
         try:
             text = self._file.read_text("utf-8-sig") if self._file else ""
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             return []
         return [token for line in text.splitlines() if (token := line.partition("#")[0].strip())]

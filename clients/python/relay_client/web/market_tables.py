@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from fastapi import Request
 from fastapi.responses import Response
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 __all__ = ["MarketRows", "markets_response", "permitted_tickers"]
-
-Query = TypeVar("Query", bound=BarsQuery | RecordsQuery | TicksQuery)
 
 
 class MarketRows(NamedTuple):
@@ -65,7 +63,7 @@ async def permitted_tickers(
     return tickers
 
 
-async def markets_response(
+async def markets_response[Query: BarsQuery | RecordsQuery | TicksQuery](
     client: AsyncClient,
     request: Request,
     query: Query,

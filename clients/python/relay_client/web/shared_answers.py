@@ -5,24 +5,23 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 __all__ = ["SharedAnswers"]
 
-_Answer = TypeVar("_Answer")
 _KEPT_MAX = 8
 
 
-class SharedAnswers(Generic[_Answer]):
+class SharedAnswers[Answer]:
     """Keeps the newest answers for some seconds after they were read. A failure is not kept."""
 
     def __init__(self, kept_seconds: float, clock: Callable[[], float] = time.monotonic) -> None:
         self._kept_seconds = kept_seconds
         self._clock = clock
-        self._running: dict[Hashable, asyncio.Task[_Answer]] = {}
-        self._kept: dict[Hashable, tuple[float, _Answer]] = {}
+        self._running: dict[Hashable, asyncio.Task[Answer]] = {}
+        self._kept: dict[Hashable, tuple[float, Answer]] = {}
 
-    async def get(self, question: Hashable, read: Callable[[], Coroutine[Any, Any, _Answer]]) -> _Answer:
+    async def get(self, question: Hashable, read: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
         """Return the answer to a question, which must name all that it depends on, also the user's rights."""
         oldest_s = self._clock() - self._kept_seconds
         self._kept = {key: kept for key, kept in self._kept.items() if kept[0] > oldest_s}
@@ -33,7 +32,7 @@ class SharedAnswers(Generic[_Answer]):
         # A request that is cancelled must not end the read for the others.
         return await asyncio.shield(self._running[question])
 
-    async def _read_and_keep(self, question: Hashable, read: Callable[[], Coroutine[Any, Any, _Answer]]) -> _Answer:
+    async def _read_and_keep(self, question: Hashable, read: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
         try:
             answer = await read()
         finally:

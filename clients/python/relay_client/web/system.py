@@ -219,5 +219,5 @@ async def _fetch_status_page(http: httpx.AsyncClient, url: str, headers: Mapping
             _, writer = await asyncio.open_connection(parts.hostname, parts.port)
             writer.close()
             return {}
-    except (OSError, ValueError, TypeError, httpx.HTTPError):
+    except OSError, ValueError, TypeError, httpx.HTTPError:
         return None

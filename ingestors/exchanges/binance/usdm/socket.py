@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, ClassVar, Generic, Literal, TypeVar
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
@@ -21,10 +21,9 @@ __all__ = ["UsdmBooks", "UsdmFastBooks", "UsdmLiquidations", "UsdmMarks", "UsdmQ
 
 _LIMITS = replace(LIMITS, silence_ns=200 * SECOND_NS, polls_per_minute=10)
 """USD-M's limits, which differ from spot's because it pings every three minutes and a trade poll weighs 20."""
-T = TypeVar("T")
 
 
-class _Wrapped(msgspec.Struct, Generic[T], gc=False):
+class _Wrapped[T](msgspec.Struct, gc=False):
     data: T
 
 

@@ -90,7 +90,7 @@ class CoinbaseAdvancedFiller:
                     return found[0].number, found[0].time_ns
         return None
 
-    async def _pages(self, listing: Listing, first: int, after_ns: int) -> AsyncGenerator[Sequence[LiveTrade], None]:
+    async def _pages(self, listing: Listing, first: int, after_ns: int) -> AsyncGenerator[Sequence[LiveTrade]]:
         async for page in self.fill(listing, first=first, last=None, after_time_ns=after_ns):
             yield page
 

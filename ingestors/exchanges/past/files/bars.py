@@ -87,9 +87,11 @@ def read_bars(path: Path, ticker: Ticker, period_seconds: int) -> tuple[list[Fet
 def _to_fetched_bars(rows: pa.RecordBatch) -> Iterator[FetchedBar]:
     prices = [_column_to_decimals(rows[name]) for name in _PRICES]
     volumes, values, bought = (_column_to_decimals(rows[name]) for name in _SUMS[:-1])
-    sold = map(EXACT.subtract, volumes, bought)
+    sold = map(EXACT.subtract, volumes, bought, strict=False)
     counts = rows["trades"].to_numpy().tolist()
-    return map(FetchedBar, rows["time"].to_numpy().tolist(), *prices, volumes, values, bought, sold, counts)
+    return map(
+        FetchedBar, rows["time"].to_numpy().tolist(), *prices, volumes, values, bought, sold, counts, strict=False
+    )
 
 
 def _column_to_decimals(column: pa.Array) -> list[Decimal]:

@@ -48,7 +48,7 @@ class UnprovedNotes:
     def _read(self, name: str) -> _Note:
         try:
             return msgspec.json.decode(self._path_of(name).read_bytes(), type=_Note)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return _Note("", [])
 
     def _path_of(self, name: str) -> Path:

@@ -88,7 +88,7 @@ class HoleTable(NamedTuple):
     def holes(self) -> list[Hole]:
         """Return the rows as :class:`Hole` objects."""
         states = (_STATES[one] for one in self.states.tolist())
-        return list(map(Hole, self.spans, states, self.reasons.tolist(), self.expected_ns.tolist()))
+        return list(map(Hole, self.spans, states, self.reasons.tolist(), self.expected_ns.tolist(), strict=False))
 
     def summary(self, start_ns: int) -> dict[HoleState, HoleSummary]:
         """Return the holes from a time on, by state."""

@@ -91,4 +91,7 @@ def _do_best_levels_differ(ours: BookCursor | None, theirs: BookCursor | None) -
 
 def _top_levels(book: BookCursor, is_ask: bool) -> list[tuple[Decimal, ...]]:
     levels = book.levels
-    return [tuple(map(from_scaled, level, levels.decimals)) for level in levels.side(is_ask, 0, _LEVELS_COMPARED)]
+    return [
+        tuple(map(from_scaled, level, levels.decimals, strict=False))
+        for level in levels.side(is_ask, 0, _LEVELS_COMPARED)
+    ]

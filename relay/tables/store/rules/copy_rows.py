@@ -125,7 +125,7 @@ class RowFill:
         ends = times + np.where(steps > TIME_STEP_NS, steps, 1)
         may_be_in_hole = _overlaps(batch.missing, times, ends)
         is_doubtful = is_lacking & may_be_in_hole & _overlaps(batch.deleted, times, ends)
-        doubted = map(Range, times[is_doubtful].tolist(), ends[is_doubtful].tolist())
+        doubted = map(Range, times[is_doubtful].tolist(), ends[is_doubtful].tolist(), strict=True)
         self.filled = subtract_all(self.filled, union(doubted))
         is_identified = has_exchange_ids(offered[self._number].to_numpy()) | matches.is_by_id
         is_near_hole = is_identified & (range_indices(self._widened, times) >= 0)

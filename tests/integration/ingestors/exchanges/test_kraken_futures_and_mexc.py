@@ -70,7 +70,10 @@ def state_of(event):
 def levels_of(change):
     book = PriceLevels(0, 0)
     book.apply_json(change.bids, change.asks, 0)
-    return [[list(map(from_scaled, one, book.decimals)) for one in book.side(is_ask, 0, 9)] for is_ask in (False, True)]
+    return [
+        [list(map(from_scaled, one, book.decimals, strict=False)) for one in book.side(is_ask, 0, 9)]
+        for is_ask in (False, True)
+    ]
 
 
 def test_real_messages_of_kraken_futures_keep_their_values(recorded_data):

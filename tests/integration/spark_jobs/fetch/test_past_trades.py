@@ -437,7 +437,7 @@ def test_damaged_records_are_refused_or_give_valid_rows(lake):
             lake.log.append(PAST_TOPIC, key=TICKER.encode(), value=bytes(value[:12]))
         try:
             fetched = read_fetched(RawRecord(PAST_TOPIC, 0, offset, TICKER.encode(), bytes(value)))
-        except (ValueError, PeerError):
+        except ValueError, PeerError:
             continue
         assert all(row["price"] > 0 for row in fetched.rows.select(["price"]).to_pylist())
     lake.past.turn()

@@ -151,7 +151,7 @@ REFUSED = {
     "200-fold": gzip.compress(CLEAN.encode() + b"\n" * 2**26),
     "one file in the zip": zipped(a=CLEAN, b=CLEAN),
     "readable file": gzip.compress(CLEAN.encode())[:-9],
-    "recursion": "[" * 100_000,
+    "while decoding a JSON array": "[" * 100_000,
 }
 
 

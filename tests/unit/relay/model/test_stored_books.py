@@ -161,7 +161,7 @@ def test_no_lost_row_gives_a_wrong_book(seed):
         (one.snapshot if is_snapshot else one.delta)(step * 20, changes)
         truth[T0 + step * 20 * S] = sorted((level for level in model.items() if level[1]), reverse=True), []
     starts = [row.timestamp for row in map(BookUpdate.FromString, one.bodies) if row.kind and not row.part]
-    assert max(map(int.__sub__, starts[1:], starts)) <= CHECKPOINT_NS
+    assert max(map(int.__sub__, starts[1:], starts, strict=False)) <= CHECKPOINT_NS
     if seed:
         one.bodies = [body for body in one.bodies if rng.random() > 0.03]
     times, read = [time_ns + S for time_ns in truth], one.read(rng.choice([1, 5, 1_000]))

@@ -9,11 +9,18 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from pyiceberg.io.pyarrow import PyArrowFileIO
+from pyiceberg.partitioning import UNPARTITIONED_PARTITION_SPEC
+from pyiceberg.schema import Schema
+from pyiceberg.table.metadata import new_table_metadata
+from pyiceberg.table.sorting import UNSORTED_SORT_ORDER
+from pyiceberg.types import DecimalType, NestedField
 
 from relay.model.kinds.storage import STORED_NUMBER
+from relay.tables.iceberg.data_files import write_file
 from relay.tables.iceberg.decimal_pages import may_be_one_page, read_decimal_page
 
-PLAIN = {"compression": "zstd", "use_dictionary": False}
+PLAIN = {"compression": "zstd", "use_dictionary": False, "data_page_version": "1.0"}
 
 
 def numbers(count, seed=1):
@@ -43,6 +50,18 @@ def test_all_rows_and_chosen_ones_are_exact(count, options):
     rows = np.array([0, 0, 4, count - 1])
     assert decoded(file, chunk, rows).to_pylist() == [values[row] for row in rows]
     assert decoded(file, chunk, rows[:0]).to_pylist() == []
+
+
+@pytest.mark.parametrize("is_compact", [False, True])
+def test_the_files_of_the_tables_have_such_pages(tmp_path, is_compact):
+    schema = Schema(NestedField(1, "price", DecimalType(STORED_NUMBER.precision, STORED_NUMBER.scale)))
+    metadata = new_table_metadata(schema, UNPARTITIONED_PARTITION_SPEC, UNSORTED_SORT_ORDER, str(tmp_path))
+    values = numbers(1_000)
+    rows = pa.table({"price": pa.array(values, STORED_NUMBER)})
+    stored = write_file(metadata, rows, PyArrowFileIO(), None, is_compact=is_compact)
+    with PyArrowFileIO().new_input(stored.file_path).open() as file:
+        chunk = pq.read_metadata(file).row_group(0).column(0)
+        assert decoded(file, chunk).to_pylist() == values
 
 
 @pytest.mark.parametrize(

@@ -84,7 +84,7 @@ def test_frames_still_join_and_pass_to_other_libraries():
     frame = BARS.to_pandas()
     stored = pd.ArrowDtype(pa.decimal128(38, 18))
     assert pd.concat([frame, frame.astype({"close": stored})]).close.dtype == stored
-    joined = frame.join(frame, rsuffix="_other")
+    joined = frame.join(frame, suffixes=("", "_other"))
     assert (joined.close - joined.close_other).sum() == 0
     assert pd.read_parquet(io.BytesIO(frame.to_parquet())).close.tolist() == [PRICE] * 12
     assert duckdb.sql("select max(close) from frame").fetchall()[0][0] == pl.from_pandas(frame)["close"].max() == PRICE

@@ -160,7 +160,7 @@ fn items<const N: usize>(
     at: usize,
     count: usize,
 ) -> impl ExactSizeIterator<Item = [u8; N]> + Clone + use<'_, N> {
-    window(bytes, at, at + count * N).chunks_exact(N).map(|item| part(item, 0))
+    window(bytes, at, at + count * N).as_chunks::<N>().0.iter().copied()
 }
 
 /// Bytes of a composite, as far as they are there.

@@ -62,7 +62,7 @@ class Markets:
         try:
             if timeframe[-1] not in "My":
                 return int(self._exchange.parse_timeframe(timeframe))
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             pass
         raise error_of("BadRequest", f"expected a timeframe such as 1m, 4h or 1w, got {timeframe!r}")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, cast, overload
 
 from relay.model.books.levels import PriceLevels
 from relay.model.contracts import BASE_UNIT, AmountUnit, parse_unit
@@ -21,11 +21,9 @@ if TYPE_CHECKING:
 
 __all__ = ["BookSamples", "BookUpdates", "QuoteSamples"]
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True, repr=False, eq=False)
-class _StoredBooks(Tabular, Generic[T]):
+class _StoredBooks[T](Tabular):
     """Values of one ticker, ascending by time.
 
     Attributes:

@@ -143,4 +143,5 @@ class ArrivalBuffer:
             times[0] = max(times[0], times[1:2].min(initial=self._start_ns))
         holes_before = self._arrivals.hole_starts.searchsorted(exchange_times, "right")
         after_holes = np.concatenate([[0], self._arrivals.hole_times])[holes_before]
-        return np.maximum.accumulate(np.maximum(times, after_holes))
+        ordered: Times = np.maximum.accumulate(np.maximum(times, after_holes))
+        return ordered

@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import cached_property
 from itertools import takewhile
 from operator import attrgetter
-from typing import TYPE_CHECKING, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
 from relay.errors import SettingsError
 from relay.model.kinds.kind import Kind
@@ -53,11 +53,10 @@ __all__ = ["ReplayClock", "ReplayReads", "StoredTrack", "Track"]
 
 _LOG = logging.getLogger(__name__)
 ReplayClock = Literal["exchange", "receipt"]
-T = TypeVar("T", covariant=True)  # noqa: PLC0105
 
 
 @dataclass(frozen=True, slots=True)
-class Track(Generic[T]):
+class Track[T]:
     """The items of one topic, ascending, and its holes.
 
     Attributes:

@@ -184,7 +184,7 @@ def _authorize_and_check_span(query: SpanQuery) -> dict[str, Any]:
     return span
 
 
-def _level_pages(updates: Spool) -> Iterator["pa.Table"]:
+def _level_pages(updates: Spool) -> Iterator[pa.Table]:
     from relay.model.books.updates import level_table
     from relay.model.row_bytes import split_into_bounded_tables
 

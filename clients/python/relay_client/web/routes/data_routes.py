@@ -233,7 +233,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
             count=len(found),
             rows=sum(one.rows for one in found),
             size_bytes=sum(one.size_bytes for one in found),
-            series=await asyncio.to_thread(list, map(describe, found[offset : offset + limit])),
+            series=await asyncio.to_thread(lambda: [describe(one) for one in found[offset : offset + limit]]),
         )
 
     @router.get("/spans", response_model_exclude_unset=True)

@@ -92,6 +92,6 @@ async def _read_records(client: AsyncClient, rows_max: int, query: RecordsQuery)
     return MarketRows(pages, found.pages.rows, found.summary, file_name(span, kind.storage.table))
 
 
-def _select_trade_columns(stored: "pa.Table") -> "pa.Table":
+def _select_trade_columns(stored: pa.Table) -> pa.Table:
     rows = stored.select(["ticker", "time_ns", "price", "amount", "taker_buy", "backfill", "quote_amount"])
     return rows.add_column(1, "trade_id", stored["trade_number"].cast("string"))
