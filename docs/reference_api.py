@@ -6,6 +6,7 @@ import ast
 import enum
 import inspect
 import re
+from annotationlib import get_annotations
 from collections.abc import Iterator
 from functools import cached_property
 from itertools import pairwise
@@ -109,7 +110,7 @@ def _class(name: str, kind: type, described: dict[object, str]) -> Iterator[str]
         yield "Its fields are in the [settings](settings.md#client) and under [tuning](tuning.md#client)."
         return
     bases = [base for base in reversed(kind.__mro__) if base.__module__.startswith(_OURS)]
-    fields = {key: value for base in bases for key, value in vars(base).get("__annotations__", {}).items()}
+    fields = {key: value for base in bases for key, value in get_annotations(base).items()}
     if shown := [
         f"`{key}: {getattr(value, '__forward_arg__', value)}`" for key, value in fields.items() if key[0] != "_"
     ]:
