@@ -24,6 +24,7 @@ from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumber
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.feeds.engine.messages.silence import (
     BACKLOG_NS,
+    BROKEN_PROTOCOL,
     CLOSED_BY_EXCHANGE,
     ENDED_WITHOUT_CLOSE,
     NO_SILENCE,
@@ -285,7 +286,7 @@ class _MessageReader(_FeedReader):
         """
         while self._waiting and abs(line.time_ns - self._waiting[0][0].time_ns) > BACKLOG_NS:
             super().take(*self._waiting.popleft())
-        if note.get("ended", "").startswith((CLOSED_BY_EXCHANGE, ENDED_WITHOUT_CLOSE)):
+        if note.get("ended", "").startswith((BROKEN_PROTOCOL, CLOSED_BY_EXCHANGE, ENDED_WITHOUT_CLOSE)):
             self._silence = RecordedSilence(line.time_ns)
         self._waiting.append((line, note))
 

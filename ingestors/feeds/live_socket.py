@@ -18,7 +18,7 @@ from picows.url import WSParsedURL
 from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store
 from ingestors.exchanges.proxy import proxy_for
-from ingestors.feeds.engine.messages.silence import CLOSED_BY_EXCHANGE, ENDED_WITHOUT_CLOSE
+from ingestors.feeds.engine.messages.silence import BROKEN_PROTOCOL, CLOSED_BY_EXCHANGE, ENDED_WITHOUT_CLOSE
 from ingestors.feeds.frame_splitter import FrameSplitter
 
 __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
@@ -192,7 +192,7 @@ class LiveSocket(WSListener):
         self._size += frame.payload_size
         is_first = frame.msg_type != WSMsgType.CONTINUATION
         if self._size > self._bounds.message_bytes_max or frame.rsv1 or is_first == bool(self._parts):
-            self._ending = "the exchange broke the protocol: frames out of turn, compressed, or too many bytes"
+            self._ending = f"{BROKEN_PROTOCOL}: frames out of turn, compressed, or too many bytes"
             transport.disconnect(graceful=False)
             return
         self._parts.append(frame.get_payload_as_bytes())

@@ -297,6 +297,7 @@ def test_parsing_again_keeps_the_late_quotes_of_a_stall_and_proves_no_time_betwe
     [
         ("closed by the exchange with 1001 ", [[1, 2], [3], [4]]),
         ("ended without a close frame (1006)", [[1, 2], [3], [4]]),
+        ("the exchange broke the protocol: frames out of turn, compressed, or too many bytes", [[1, 2], [3], [4]]),
         ("not needed any more", [[1, 2, 3, 4]]),
     ],
 )
