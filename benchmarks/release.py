@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -27,8 +28,9 @@ def unpack_source(folder: Path, commit: str) -> bool:
 def install_release(folder: Path, commit: str = RELEASE, *, with_accelerator: bool = False) -> dict[str, str] | None:
     """Install its Python packages; return the environment that selects them, or None if the clone lacks the commit.
 
-    It shares this checkout's dependencies. Without ``with_accelerator`` it shares the accelerator too, whose lanes an
-    older ingestor cannot use. So a release that records live needs its own.
+    It shares this checkout's dependencies, except pyarrow, whose defaults decide the format of its files. Without
+    ``with_accelerator`` it shares the accelerator too, whose lanes an older ingestor cannot use. So a release that
+    records live needs its own.
     """
     source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent
     if not unpack_source(source, commit):
@@ -42,7 +44,8 @@ def install_release(folder: Path, commit: str = RELEASE, *, with_accelerator: bo
         f"--target={site}",
     ]
     path = {"PATH": f"{tools}{os.pathsep}{os.environ['PATH']}"}
-    packages = [source, source / "clients/python"]
+    [pyarrow] = re.findall(r"^pyarrow==\S+", (source / "requirements.lock").read_text(), re.MULTILINE)
+    packages = [source, source / "clients/python", pyarrow]
     if with_accelerator:
         packages.append(_accelerator_wheel(source, commit))
     subprocess.run([tools / "uv", "pip", "install", *options, *packages], env=os.environ | path, check=True)

@@ -26,7 +26,7 @@ from relay.model.tickers import parse_ticker
 __all__ = ["TICKER", "Work", "by_ccxt", "by_cryptofeed", "by_nautilus", "by_relay", "install_peers"]
 
 TICKER = "BTC/USDT.BINANCE"
-_PEERS = ("cryptofeed==2.4.1", "nautilus_trader==1.221.0")
+_PEERS = ("cryptofeed==2.4.1", "nautilus_trader==1.231.0")
 Work = Callable[[], float]
 
 

@@ -16,7 +16,7 @@ from benchmarks.processes import ROOT
 
 __all__ = ["sampled_causes"]
 
-_SAMPLER = "py-spy==0.4.1"
+_SAMPLER = "py-spy==0.4.4"
 _SAMPLES_A_SECOND = 7
 """A prime, so that the samples do not fall in step with the platform's timers."""
 _SAMPLED = ("ingestor", "manager", "history")

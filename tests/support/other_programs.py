@@ -9,10 +9,10 @@ from pathlib import Path
 
 
 @cache
-def installed(package):
+def installed(package, interpreter=sys.executable):
     """Return the Python of an environment with the package. MARKET_RELAY_PROGRAMS names a folder that keeps them."""
     folder = Path(os.environ.get("MARKET_RELAY_PROGRAMS") or tempfile.gettempdir(), f"market-relay-{package}")
     uv, python = Path(sys.executable).with_name("uv"), folder / "bin" / "python"
-    subprocess.run([uv, "venv", "-q", "--allow-existing", "--python", sys.executable, folder], check=True)
+    subprocess.run([uv, "venv", "-q", "--allow-existing", "--python", interpreter, folder], check=True)
     subprocess.run([uv, "pip", "install", "-q", "--python", python, package], check=True)
     return python

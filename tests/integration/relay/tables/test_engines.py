@@ -72,7 +72,7 @@ def run(engine, folder, code):
     environment = os.environ | {"POLARS_ICEBERG_PLANNER": "pyiceberg"}
     if engine == "ClickHouse":
         # The program keeps this environment's PyIceberg, and finds only chDB in the other.
-        [packages] = installed("chdb-core==26.9.0").parents[1].glob("lib/*/site-packages")
+        [packages] = installed("chdb-core==26.12.0").parents[1].glob("lib/*/site-packages")
         code = f"import sys\nsys.path.append({str(packages)!r})\n{code}"
     command = [sys.executable, "-c", code]
     done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)

@@ -76,7 +76,8 @@ def expected(tmp_path):
 
 def printed(package, *arguments):
     environment = os.environ | {"JAVA_HOME": str(find_java().home), "SPARK_LOCAL_IP": "127.0.0.1", "PYTHONPATH": ""}
-    output = subprocess.check_output([installed(package), "-c", *arguments], env=environment, text=True)
+    # These old releases do not run on Python 3.14.
+    output = subprocess.check_output([installed(package, "3.11"), "-c", *arguments], env=environment, text=True)
     return [line for line in output.splitlines() if line.startswith("row ")]
 
 
