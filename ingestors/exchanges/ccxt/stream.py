@@ -59,6 +59,20 @@ class _Watch:
     fault: str = ""
 
 
+@dataclass(frozen=True)
+class _Redirected:
+    """An aiohttp session whose WebSockets all connect to one URL."""
+
+    session: Any
+    url: str
+
+    def ws_connect(self, _: str, **options: Any) -> Any:
+        return self.session.ws_connect(self.url, **options)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.session, name)
+
+
 class CcxtStream:
     """Implements :class:`~ingestors.exchanges.definition.TradeStream`. A ticker counts as up from its first trade."""
 
@@ -221,9 +235,11 @@ class CcxtStream:
         client.throttle = self._adapter.client.throttle
 
         def connection(url: str) -> Any:
+            # ccxt finds a connection by its own URL, so only the address that is dialled may differ.
+            socket = kind.client(client, url)
             if base_url and not url.startswith(base_url):
                 url = base_url + _ORIGIN.sub("", url)
-            socket = kind.client(client, url)
+            socket.create_connection = lambda session: type(socket).create_connection(socket, _Redirected(session, url))
             socket.proxy = proxy_for(url, self._config.proxy_url)
 
             def on_frame(data: str | bytes) -> None:
