@@ -458,7 +458,9 @@ def test_candles_of_a_month_come_from_its_file_where_it_has_every_row(damage, tm
         own = {"binance": {"base_url": API, "archive_url": url}}
         used = bench("BINANCE", transport=exchange.transport(), exchange=own, spill_path=tmp_path)
         assert asyncio.run(used.run(history_request(TICKER, month, period_seconds=300))).success
-        results.append((rows(batches(used.log)), covered(batches(used.log)), exchange.count("/api/v3/klines")))
+        # Several batches are appended at once, so their order in the log varies.
+        logged = sorted(rows(batches(used.log)), key=lambda row: row.timestamp)
+        results.append((logged, covered(batches(used.log)), exchange.count("/api/v3/klines")))
     assert results[0][:2] == results[1][:2]
     sources = Counter()
     for batch in batches(used.log):

@@ -16,6 +16,7 @@ from ingestors.feeds.engine.resumption import local_resumption
 from ingestors.simulation.server import SimulatedExchange
 from relay.model.exchanges import EXCHANGES
 from relay.protocol.v1.work_pb2 import FeedCut, RealtimeParams
+from tests.support.exchanges.ccxt_names import RENAMED_LATER
 from tests.support.exchanges.stand_in import in_loop
 from tests.support.feeds.ingestors import bench
 from tests.support.feeds.live import listing
@@ -65,7 +66,9 @@ async def test_spot_markets_keep_ccxts_names_of_assets_and_their_stored_tickers(
             await exchange.close()
     if isinstance(exchange.adapter, OwnMarketsAdapter):
         for own, usual in exchange.adapter.client.commonCurrencies.items():
-            if (ticker := make_ticker(usual, "USDT", name)) is not None:
+            if own in RENAMED_LATER.get(name, ()):
+                assert own not in exchange.adapter.assets
+            elif (ticker := make_ticker(usual, "USDT", name)) is not None:
                 assert make_ticker(exchange.adapter.assets.get(own, own), "USDT", name) == ticker
 
 

@@ -25,6 +25,7 @@ from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.model.venues import has_base_amounts, market_of_venue, tardis_venue_name
 from tests.conformance.test_adapters import NOON, open_api
+from tests.support.exchanges.ccxt_names import RENAMED_LATER
 from tests.support.exchanges.own_lists import answering
 from tests.support.exchanges.simulated import GENEROUS
 from tests.support.exchanges.stand_in import in_loop, stand_in
@@ -206,6 +207,8 @@ async def test_gates_real_lists_give_the_tickers_steps_and_contract_sizes_that_c
     }
     async with answering("GATE", lambda path, _: answers.get(path, [])) as exchange:
         client = exchange.adapter.client
+        for name in RENAMED_LATER["GATE"]:
+            client.commonCurrencies.pop(name, None)
         theirs = [*await client.fetch_spot_markets(), *await client.fetch_swap_markets()]
         check_markets(await exchange.markets.all(), theirs)
     assert Counter(one["type"] for one in theirs)["swap"] > 100
