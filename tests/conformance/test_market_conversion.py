@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from google.protobuf.message import DecodeError, Message
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.support.accelerator import accelerator
@@ -95,6 +95,7 @@ def converted(type_id: int, wire: bytes, symbol_id: int) -> bytes | str | None:
 def test_bytes_are_taken_exactly_where_protobuf_takes_them_and_give_the_same_record(type_id, examples):
     @settings(max_examples=examples)
     @given(mutated(wires(TYPES[type_id])), NUMBERS)
+    @example(tagged(1, 3, tagged(0, 0, varint(0))) + tagged(1, 4, b""), 0)
     def same(wire: bytes, symbol_id: int) -> None:
         try:
             message = TYPES[type_id].FromString(wire)

@@ -104,13 +104,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Field number 0 is allowed here, as the parser allows it inside of a group.
     fn skip_group(&mut self, number: u32, depth_left: usize) -> Result<(), Problem> {
         if depth_left == 0 {
             return Err(problem("group", self.at, "at most 100 groups inside of each other", DEPTH_MAX + 1));
         }
         loop {
-            let tag = self.bare_tag()?;
+            let tag = self.tag()?;
             if tag == Tag(number << 3 | GROUP_END) {
                 return Ok(());
             }

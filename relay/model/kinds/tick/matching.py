@@ -51,7 +51,8 @@ def is_local(numbers: Any) -> Any:
 
 def has_exchange_ids(numbers: Any) -> Any:
     """Return which trade numbers are the exchange's consecutive ids."""
-    return (numbers >= 0) & ~is_local(numbers)
+    is_outside_local = (numbers < LOCAL_NUMBERS.start) | (numbers >= LOCAL_NUMBERS.stop)
+    return (numbers >= 0) & is_outside_local
 
 
 def is_second_of_id(numbers: Any) -> Any:
