@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 import pytest
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError, Message
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
@@ -13,7 +16,7 @@ accelerator()
 from relay.protocol.registry import SBE_IDS, SYMBOL_DEFINITION_ID, Channel, channel_types  # noqa: E402
 from relay_accel import market, sbe  # noqa: E402
 from tests.support.encodings import market_sbe_oracle as oracle  # noqa: E402
-from tests.support.encodings.market_messages import any_message  # noqa: E402
+from tests.support.encodings.market_messages import NOT_IN_SBE, any_message  # noqa: E402
 
 TYPES = {number: channel_types(Channel.MARKET_DATA)[number] for number in SBE_IDS}
 NUMBERS = st.integers(0, 2**64 - 1)
@@ -74,6 +77,25 @@ def mutated(draw: st.DrawFn, whole: st.SearchStrategy[bytes]) -> bytes:
     return bytes(data)
 
 
+@cache
+def with_other_text_as_bytes(message_class: type[Message]) -> type[Message]:
+    """The converter skips the fields that SBE lacks, so it does not check that their text is UTF-8."""
+    pool = descriptor_pool.DescriptorPool()
+
+    def add(file):
+        for imported in file.dependencies:
+            add(imported)
+        declared = descriptor_pb2.FileDescriptorProto.FromString(file.serialized_pb)
+        for message in declared.message_type:
+            for field in message.field:
+                if f"{message.name}.{field.name}" in NOT_IN_SBE and field.type == field.TYPE_STRING:
+                    field.type = field.TYPE_BYTES
+        pool.Add(declared)
+
+    add(message_class.DESCRIPTOR.file)
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(message_class.DESCRIPTOR.full_name))
+
+
 def expected_record(message: Message, symbol_id: int) -> bytes | str:
     try:
         return oracle.record_of(message, symbol_id)
@@ -96,12 +118,17 @@ def test_bytes_are_taken_exactly_where_protobuf_takes_them_and_give_the_same_rec
     @settings(max_examples=examples)
     @given(mutated(wires(TYPES[type_id])), NUMBERS)
     @example(tagged(1, 3, tagged(0, 0, varint(0))) + tagged(1, 4, b""), 0)
+    @example(tagged(18, 2, b"\x01\x80"), 0)
     def same(wire: bytes, symbol_id: int) -> None:
         try:
-            message = TYPES[type_id].FromString(wire)
+            read = with_other_text_as_bytes(TYPES[type_id]).FromString(wire)
         except DecodeError:
             assert converted(type_id, wire, symbol_id) is None
             return
+        for field, _ in read.ListFields():
+            if f"{read.DESCRIPTOR.name}.{field.name}" in NOT_IN_SBE:
+                read.ClearField(field.name)
+        message = TYPES[type_id].FromString(read.SerializeToString())
         expected = expected_record(message, symbol_id)
         assert converted(type_id, wire, symbol_id) == expected
         ticker = message.ticker  # type: ignore[attr-defined]
