@@ -11,7 +11,7 @@ from tests.compose.shell import Shell
 
 __all__ = ["BASE_IMAGE", "RUST_IMAGE", "make_base_image", "make_rust_image"]
 
-BASE_IMAGE = "market-relay-base:3.14-bookworm"
+BASE_IMAGE = "market-relay-base:python3.14"
 RUST_IMAGE = "market-relay-rust:1.100"
 _BUNDLE = Path("/etc/ssl/certs/ca-certificates.crt")
 _JAVA_BUNDLE = Path("/etc/ssl/certs/java/cacerts")
@@ -72,11 +72,14 @@ def _copy_python(shell: Shell, root: Path) -> None:
     advice = "set up the checkout with one from uv or conda-forge, as in: make clean setup PYTHON=/path/to/python3.14"
     if prefix in (Path("/usr"), Path("/usr/local")):
         raise SystemExit(f"expected a Python in a folder of its own, found the system's in {prefix}; {advice}")
-    target = Path("/opt/python")
+    # The path stays the same, because some builds have it compiled in.
+    target = root / prefix.relative_to("/")
     # The official image has no bytecode, and none of this machine's packages.
     left_out = shutil.ignore_patterns("__pycache__", "site-packages")
-    shutil.copytree(prefix, root / target.relative_to("/"), symlinks=True, ignore=left_out)
-    (root / "usr/local/bin/python3").symlink_to(target / "bin/python3")
+    shutil.copytree(prefix, target, symlinks=True, ignore=left_out)
+    # The containers do not run as root, and the path may lead through root's home folder.
+    (root / "root").chmod(0o755)
+    (root / "usr/local/bin/python3").symlink_to(prefix / "bin/python3")
     if not shell.succeeds("chroot", root, "python3", "-c", "import ensurepip, sqlite3, ssl"):
         raise SystemExit(f"expected a Python that brings its libraries, found {prefix}, which does not; {advice}")
 
