@@ -98,6 +98,9 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         unprocessed_before = unprocessed()
         while path.counters("ingestor").get("live.lagging") == before.get("live.lagging"):
             trade(rate)
+            # A busy ingestor takes seconds to give its counters. If the burst went on meanwhile, the simulation would
+            # fall so far behind that the ingestor would replace the connection.
+            drive(path, 100)
             rate = min(2 * rate, 160_000)
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
