@@ -31,7 +31,7 @@ have [similar attributes](api.md). SQL's `ohlc` leaves out the columns that say 
 - Times are UTC. A column that ends in `_ns` counts nanoseconds since 1970; a timestamp has microseconds.
 - Prices are in the quote asset, and exact.
 - Amounts and volumes are as the exchange sends them: the base asset for spot, and the market's unit for a contract.
-- Null means unknown, never zero.
+- Null never means zero. It means unknown, unless a description says otherwise.
 - No column holds a [grade](verify.md#grades), because grades belong to time. SQL's table `grades` lists them."""
 _SUPPORT_HEAD = """\
 No adapter was run against its live exchange; [`relay doctor --live`](exchanges.md#check-the-exchanges) does that from
