@@ -236,10 +236,17 @@ class LiveConnections:
                 kept.note({"channel": ticker, **fields})
 
     def alive_ns(self, ticker: str) -> int:
-        """Return the wall time up to which the ticker's connection has been processed, 0 without a connection."""
+        """Return the wall time up to which the ticker's connection has been processed, 0 without a connection.
+
+        A frame that has waited through a pause of the process does not show that its connection has outlived the pause.
+        """
         now_ns = self._clock.monotonic_ns()
-        alive_ns = self._plan.alive_ns(ticker, self._clock.wall_ns() - now_ns)
-        return max(0, alive_ns - self._plan.delay_ns(ticker, now_ns))
+        if (pause := self._pauses.recent(now_ns)) is not None:
+            self._plan.on_pause(pause)
+        sent_ns = self._newest_frame_sent_ns(ticker)
+        if (paused_ns := self._plan.paused_since_ns(ticker)) is None:
+            return sent_ns
+        return min(sent_ns, paused_ns + self._clock.wall_ns() - now_ns)
 
     def connection_key(self, ticker: str) -> int | None:
         """Return a key that tickers share while :meth:`alive_ns` and :meth:`lag_ns` are equal and they have no fault.
@@ -259,7 +266,7 @@ class LiveConnections:
 
     def passed_ns(self, ticker: str) -> int:
         """Return the wall time up to which all of the exchange's messages have arrived. The first call starts pings."""
-        return self.alive_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())
+        return self._newest_frame_sent_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed, or an empty text."""
@@ -317,6 +324,11 @@ class LiveConnections:
         self._counters.add(f"{self._prefix}.disconnects")
         _LOG.info("socket_lost", exchange=self._exchange, connection=number, reason=text)
         self._put(partial(self._on_ended, f"the connection to {self._host}: {text}"), number, [], self._clock.wall_ns())
+
+    def _newest_frame_sent_ns(self, ticker: str) -> int:
+        """Return the wall time of the connection's newest frame, less the delay that timestamps show."""
+        received_ns = self._plan.alive_ns(ticker, self._clock.wall_ns() - self._clock.monotonic_ns())
+        return max(0, received_ns - self._plan.last_delay_ns(ticker))
 
     def _put(self, handle: FrameHandler, number: int, data: list[bytes], received_ns: int) -> None:
         """Process frames after all earlier ones of their connection."""
@@ -474,7 +486,9 @@ class LiveConnections:
         is_behind = self._backlog.is_full or waited_ns > _BEHIND_NS
         now_ns = self._clock.monotonic_ns()
         self._pauses.on_running(now_ns)
-        is_behind |= self._pauses.recent(now_ns) is not None
+        pause = self._pauses.recent(now_ns)
+        self._plan.on_pause(pause)
+        is_behind |= pause is not None
         self._execute(self._plan.on_timer(now_ns, is_behind=is_behind, waited_ns=waited_ns))
         self._process_due_reads(self._clock.monotonic_ns() - waited_ns)
         if self._watch.is_due(now_ns):

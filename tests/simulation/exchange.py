@@ -118,8 +118,8 @@ class Exchange:
         self.scheduler = scheduler
         self._random = random
 
-    def list_market(self, base, pause):
-        ticker = f"{base}/USDT.{self.name}"
+    def list_market(self, base, pause, quote="USDT"):
+        ticker = f"{base}/{quote}.{self.name}"
         market = self.markets[ticker] = Market(ticker, pause, 1_000_000, self.scheduler.now)
         self._plan(market, self._trade)
         self._plan(market, self._change_book)
@@ -133,6 +133,10 @@ class Exchange:
         market.is_listed = True
         market.next_id = 1
         market.served = []
+
+    def liquidate(self, market):
+        """Storms have no liquidations. Only a test that records them makes some."""
+        self._broadcast("liquidation", market.ticker, "liquidation", self.scheduler.now)
 
     def _plan(self, market, act):
         def step():
@@ -288,6 +292,10 @@ class Socket:
         self._detach()
         self.down.send(self.process.call_soon, self._call_owner, "socket_ended", "closed by the exchange")
 
+    def ping(self):
+        """The exchange sends a frame without a timestamp."""
+        self.down.send(self.process.call_soon, lambda: self._call_owner("socket_alive", _wall_ns()))
+
     def send_text(self, data):
         self._up.send(self._on_request, self._exchange.wire.request(data))
 
@@ -346,7 +354,7 @@ class Socket:
             if not self.process.is_dead:
                 market.delivered.add(Trade(*content).serial)
         self._read(self._exchange.wire.message(what, ticker, content))
-        if what != "snapshot" and not (self._is_closed or self.process.is_dead):
+        if what not in ("snapshot", "liquidation") and not (self._is_closed or self.process.is_dead):
             self._exchange.on_read(self, ticker, content)
 
     def _read(self, data):

@@ -12,11 +12,12 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from ingestors.exchanges.definition import BestPrices, BookSync, ConsecutiveIds, LocalNumbers
+from ingestors.exchanges.registry import segment_name
 from ingestors.feeds.connections import LiveConnections
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.connections.commands import PlanRules
-from ingestors.feeds.engine.ordering import Rising
+from ingestors.feeds.engine.ordering import DistinctEvents, Rising
 from ingestors.feeds.forwarder import LogForwarder
 from ingestors.feeds.lanes import ExchangeLanes
 from ingestors.feeds.live_market import LiveMarket
@@ -371,8 +372,9 @@ class Ingestor:
         )
         markets = {
             feed_name(name, kind): self._live_market(exchange, kind, shared.sink)
-            for name, exchange in world.exchanges.items()
-            for kind in RECORDED_KINDS
+            for exchange in world.exchanges.values()
+            for name in dict.fromkeys(map(segment_name, exchange.markets))
+            for kind in exchange.wire.parsers
         }
         self.live = live = LiveService(
             shared=shared,
@@ -418,12 +420,15 @@ class Ingestor:
         if kind == "tick":
             ordering = ConsecutiveIds(exchange) if exchange.has_ids else LocalNumbers(exchange.recent)
             newest = exchange.newest if exchange.has_ids else ordering.recent
+        elif kind == "liquidation":
+            ordering = DistinctEvents
+            newest = None
         else:
             ordering = Rising if kind == "quote" else BookSync(exchange.snapshot if exchange.has_ids else None)
             newest = None
         protocol, dialect, layout = exchange.wire.parsers[kind]
         lanes = None
-        if self._world.has_lanes:
+        if self._world.has_lanes and dialect:
             symbol_of = attrgetter("socket_symbol")
             lanes = ExchangeLanes(layout or dialect, symbol_of, epoch=self._epoch, sink=sink, counters=self.counters)
         connections = LiveConnections(

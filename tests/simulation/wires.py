@@ -86,6 +86,14 @@ class BybitWire(Wire):
             kind: Parser(protocol_maker("BYBIT", kind), f"bybit {topic}", lane_layout("BYBIT", kind))
             for kind, topic in topics.items()
         }
+        self.parsers["liquidation"] = Parser(protocol_maker("BYBIT", "liquidation"), "")
+
+    def message(self, what, ticker, content):
+        if what != "liquidation":
+            return super().message(what, ticker, content)
+        symbol = symbol_of(ticker)
+        row = {"T": content // MS, "s": symbol, "S": "Buy", "v": "1", "p": str(PRICE)}
+        return compact({"topic": f"allLiquidation.{symbol}", "type": "snapshot", "ts": content // MS, "data": [row]})
 
     def request(self, data):
         fields = json.loads(data)

@@ -223,9 +223,8 @@ class TradeFeed(Feed):
         if not (drained := lane.native.drain(lane.symbol, self._shared.is_batched)):
             return False
         records = list(map(TradeRecord._make, drained))
-        received_ns = 0 if self.has_live_readers else records[-1].received_ns
         for record in records:
-            self._engine.advance(record.last[0], record.newest_ns, received_ns)
+            self._engine.advance(record.last[0], record.newest_ns, record.received_ns)
         self.output.log_published(records)
         self.on_heard()
         if self.has_live_readers:

@@ -57,6 +57,7 @@ from ingestors.feeds.engine.values import (
     Trades,
 )
 from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import STALE_NS
 
@@ -164,6 +165,15 @@ class ConnectionPlan:
         for connection in self._serving_connections(ticker):
             delay_ns = max(delay_ns, connection.delay_ns(now_ns))
         return delay_ns
+
+    def last_delay_ns(self, ticker: str) -> int:
+        """Return how late the newest frame of a ticker's connection has arrived, however long ago that was."""
+        return max((one.delay_ns(one.active_ns) for one in self._serving_connections(ticker)), default=0)
+
+    def paused_since_ns(self, ticker: str) -> int | None:
+        """Return the start of a pause of the process, if the newest frame of a ticker may have waited through it."""
+        pauses = [one.paused for one in self._serving_connections(ticker)]
+        return min((one.start_ns for one in pauses if one is not None), default=None)
 
     def is_stale(self, ticker: str, now_ns: int) -> bool:
         """Return whether all of a ticker's connections are silent or late."""
@@ -402,6 +412,14 @@ class ConnectionPlan:
         if (watch := self._watches.get(ticker)) is not None:
             watch.on_poll_failed()
             self._checks.put(ticker)
+
+    def on_pause(self, pause: Range | None) -> None:
+        """Record the pause after which the process is catching up; None if there is none."""
+        for connection in self._connections.values():
+            if pause is None:
+                connection.on_running()
+            elif connection.phase is ConnectionPhase.OPEN:
+                connection.on_pause(pause)
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False, waited_ns: int = 0) -> list[PlanCommand]:
         """Open, ping, replace and close the connections that are due, and check silent tickers.

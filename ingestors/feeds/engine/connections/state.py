@@ -16,8 +16,9 @@ from ingestors.feeds.engine.connections.traffic import TrafficMeter
 from ingestors.feeds.engine.freshness import ConnectionFreshness, TransitTimeTracker
 from ingestors.feeds.engine.values import BookChange, Messages
 from relay.model.periods import HOUR_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.deadlines import STALE_NS
+from relay.protocol.deadlines import CATCH_UP_NS, STALE_NS
 
 __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
 
@@ -102,6 +103,7 @@ class ConnectionState:
         books: tickers whose books follow this connection, because it has sent their snapshots.
         opened_ns, active_ns: when it opened, and when the newest frame came.
         alive_wall_ns: wall clock of the newest frame.
+        paused: from the start of a pause of the process until it has caught up. None once a frame has come after that.
         trade_ns, transit_ns: when the newest trade was processed, and how old it was on arrival.
         end_ns: when to start replacing the connection.
         retire_ns: when to close the replaced connection.
@@ -134,6 +136,7 @@ class ConnectionState:
     opened_ns: int = 0
     active_ns: int = 0
     alive_wall_ns: int = 0
+    paused: Range | None = None
     trade_ns: int = 0
     transit_ns: int = 0
     end_ns: int | None = None
@@ -192,6 +195,16 @@ class ConnectionState:
         self._is_pinged = False
         if self.freshness is not None:
             self.freshness.on_frame(now_ns)
+
+    def on_pause(self, pause: Range) -> None:
+        """Record a pause of the process. The frames that are read next may have been sent before it."""
+        start_ns = pause.start_ns if self.paused is None else self.paused.start_ns
+        self.paused = Range(start_ns, pause.end_ns + CATCH_UP_NS)
+
+    def on_running(self) -> None:
+        """Record that the process has caught up after its last pause."""
+        if self.paused is not None and self.active_ns >= self.paused.end_ns:
+            self.paused = None
 
     def delay_ns(self, now_ns: int) -> int:
         """Return how late the connection's messages arrive, judged by the newest trade."""
