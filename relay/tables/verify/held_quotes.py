@@ -61,6 +61,7 @@ class HeldQuoteFinder:
     def __init__(self) -> None:
         self._received_ns = np.empty(0, np.int64)
         self._delays: list[Range] = []
+        self._bursts: list[Range] = []
         self._last_transit_ns: int | None = None
 
     def add(self, quotes: Any, updates: Any) -> list[Range]:
@@ -73,16 +74,20 @@ class HeldQuoteFinder:
         received_ns = np.concatenate([self._received_ns, undated_ns])
         if not len(received_ns):
             return []
-        delays = union([*self._delays, *self._delays_of(updates)])
-        held = [delay for delay in delays if _have_waited(received_ns, delay)]
+        new = self._delays_of(updates)
+        delays = union([*self._delays, *new])
+        # Each burst is judged by itself too, because the quotes' connection may have ended before the last one.
+        bursts = [*self._bursts, *new]
+        held = {delay for delay in [*delays, *bursts] if _have_waited(received_ns, delay)}
         since_ns = received_ns[-1] - _KEPT_NS
         # The quote before that time stays too, because a silence begins at it.
         self._received_ns = received_ns[max(0, received_ns.searchsorted(since_ns) - 1) :].copy()
         self._delays = [delay for delay in delays if delay.end_ns > since_ns and delay not in held]
-        return [Range(delay.start_ns, delay.end_ns + SKEW_NS) for delay in held]
+        self._bursts = [burst for burst in bursts if burst.end_ns > since_ns and burst not in held]
+        return union(Range(delay.start_ns, delay.end_ns + SKEW_NS) for delay in held)
 
     def _delays_of(self, updates: Any) -> list[Range]:
-        """Return from when until when updates waited that came late, by the clock of receipt."""
+        """Return from when until when each burst of late updates waited, by the clock of receipt."""
         if not len(updates):
             return []
         transits_ns = updates["received_ns"] - updates["time_ns"]
@@ -90,8 +95,12 @@ class HeldQuoteFinder:
         # Older transits are forgotten, so that a step of the clock does not make all later updates late.
         usual_ns = shortest_ns if self._last_transit_ns is None else min(shortest_ns, self._last_transit_ns)
         self._last_transit_ns = shortest_ns
-        waits = RangeArray(updates["time_ns"] + usual_ns, updates["received_ns"])
-        return list(waits[transits_ns - usual_ns >= STALE_NS].united())
+        late = updates[transits_ns - usual_ns >= STALE_NS]
+        if not len(late):
+            return []
+        bursts = np.split(late, np.flatnonzero(np.diff(late["received_ns"]) >= _SILENCE_NS) + 1)
+        waits = (RangeArray(burst["time_ns"] + usual_ns, burst["received_ns"]) for burst in bursts)
+        return [delay for of_burst in waits for delay in of_burst.united()]
 
 
 def _have_waited(received_ns: Any, delay: Range) -> bool:

@@ -51,6 +51,20 @@ def test_the_wait_and_the_late_quotes_are_missing(start_ms, releases_ms, step_ms
     assert not subtract_all(found, [Range(start_ms * MS, (end_ms + 600) * MS)])
 
 
+@pytest.mark.parametrize("step_ms", [5_000, 20_000])
+def test_bursts_of_late_quotes_are_missing_although_only_the_book_has_a_last_burst(step_ms):
+    def arrival(sent_ms):
+        """Every six seconds, the messages arrive that are over three seconds old."""
+        if not 21_000 <= sent_ms < 39_000:
+            return on_time(sent_ms)
+        return 30_000 + (sent_ms - 21_000) // 6_000 * 6_000
+
+    sent_ms = [one for one in SENT_MS if not 33_000 <= one < 45_000]
+    found = lost(arrival, arrival, step_ms=step_ms, quotes_sent_ms=sent_ms)
+    assert not subtract_all([Range(21_100 * MS, 36_100 * MS)], found)
+    assert not subtract_all(found, [Range(21_000 * MS, 36_600 * MS)])
+
+
 def test_quotes_that_flow_while_only_the_book_is_late_stay_complete():
     assert lost(on_time, held(10_000, 15_000)) == []
 
