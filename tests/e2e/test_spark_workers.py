@@ -8,7 +8,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from relay_client import Client, ClientSettings
 from tests.support.platform import Platform
 from tests.support.processes import is_alive, wait_until
 
@@ -19,7 +18,6 @@ TICKER = "BTC/USDT.BINANCE"
 def test_live_ticks_are_processed_by_the_workers_also_after_a_restart_of_the_master(tmp_path: Path, monkeypatch):
     monkeypatch.setenv("RELAY_JOB_DRIVER_TICKS_MAX", "0")
     platform = Platform(tmp_path, "--spark-workers", "2")
-    settings = ClientSettings(request_port=platform.ports["request"], subscribe_port=platform.ports["subscribe"])
 
     def wait_for_more_ticks() -> None:
         before = platform.counters("history").get("ticks.rows", 0)
@@ -28,7 +26,7 @@ def test_live_ticks_are_processed_by_the_workers_also_after_a_restart_of_the_mas
         )
 
     try:
-        with Client(settings=settings) as client, client.subscribe(TICKER):
+        with platform.client() as client, client.subscribe(TICKER):
             assert len(client.history(TICKER, last="10m", period="1m")) > 0
             wait_for_more_ticks()
             platform.kill("spark-master")
