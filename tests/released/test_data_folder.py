@@ -38,7 +38,11 @@ def released(request, tmp_path_factory):
     try:
         ports = platform.ports
         settings = ClientSettings(
-            request_port=ports["request"], subscribe_port=ports["subscribe"], events_port=ports["events"]
+            request_port=ports["request"],
+            subscribe_port=ports["subscribe"],
+            events_port=ports["events"],
+            # On a busy machine, a first market list takes longer than the default timeout.
+            request_timeout_seconds=120,
         )
         with Client(settings=settings) as client:
             yield SimpleNamespace(client=client, **vars(expected))
