@@ -17,8 +17,8 @@ from relay.errors import RetryableError
 from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, to_wire
 from relay.protocol.envelope import decode, encode
-from relay.protocol.registry import Channel
-from relay.protocol.v1 import fetch_pb2, market_pb2, recording_pb2, request_pb2, trigger_pb2
+from relay.protocol.registry import Channel, UserEventId
+from relay.protocol.v1 import fetch_pb2, market_pb2, recording_pb2, request_pb2, trigger_pb2, user_event_pb2
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
@@ -178,7 +178,9 @@ class ScriptedManager:
                     (self._subscribed.add if said[:1] == b"\x01" else self._subscribed.discard)(said[1:])
                 if router.poll(20):
                     frames = router.recv_multipart()
-                    answer = self._answer(decode(frames, Channel.CLIENT_REQUEST).message)
+                    is_inbox_query = frames[-1][0] == UserEventId.INBOX_QUERY
+                    channel = Channel.USER_EVENT if is_inbox_query else Channel.CLIENT_REQUEST
+                    answer = self._answer(decode(frames, channel).message)
                     if answer is not None:
                         router.send_multipart([*frames[:-2], *encode(answer)])
                 while self._outbox:
@@ -208,6 +210,9 @@ class ScriptedManager:
                 return self.recordings(message)
             case fetch_pb2.FetchRequest():
                 return self.fetches(message)
+            case user_event_pb2.InboxQuery():
+                # The page polls its events, and a poll can escape a test's interception while the tab closes.
+                return user_event_pb2.InboxPage(user_id=message.user_id, query_id=message.query_id)
             case request_pb2.ReplayRequest() if self.repairs is not None:
                 return self.repairs(message)
         raise AssertionError(f"unexpected {message}")

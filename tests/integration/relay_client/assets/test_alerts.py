@@ -110,7 +110,6 @@ def test_the_form_adds_a_spread_in_percent_and_a_negative_basis(world, tmp_path)
         refused = http.post("/api/triggers", json={"ticker": "NEIRO", "on": "basis_bps", "price": "1"})
         assert (refused.status_code, refused.json()["field"]) == (400, "ticker")
         with watched_page(window) as page:
-            page.route("**/api/events*", lambda route: route.fulfill(json=[]))
             page.goto("/triggers?on=funding_spread&asset=neiro")
             page.get_by_label("Percent for 8 hours").fill("0.07")
             page.keyboard.press("Enter")

@@ -59,8 +59,6 @@ def test_a_range_is_typed_and_fetched_and_a_recording_gets_a_standby(page, recor
 
 
 def test_a_firing_is_shown_in_every_view_and_announced_once(page, desk, http):
-    # The scripted manager keeps no inboxes.
-    page.route("**/api/events*", lambda route: route.fulfill(json=[]))
     # A headless browser has no desktop to show a notification on.
     page.add_init_script("""window.Notification = class {
         static permission = "granted";
