@@ -173,6 +173,8 @@ class HealthAudit:
             due = _between(events, since, now - _REPORTED_WITHIN)
             if not due or world.tables.has_row(feed, due[-1].time_ns, 2**63):
                 continue
+            if kind == "tick" and _awaits_first_fetch(world, market):
+                continue
             is_lost = kind == "tick" and _is_lost_for_good(world, market, due[-1])
             # What a poll has fetched is reported as unstored no sooner than any other row.
             is_stalled = world.tables.is_away or world.tables.is_lagging or world.log.is_away
@@ -414,6 +416,12 @@ def _awaits_poll(world, market, due):
         return False
     sent = due[: -len(lost)]
     return not sent or world.tables.has_row(market.ticker, sent[-1].time_ns, 2**63)
+
+
+def _awaits_first_fetch(world, market):
+    """A feed that has never had a trade opens no gap. Its time is missing, and is fetched after 15 minutes."""
+    is_first = not market.delivered and not world.tables.rows[market.ticker]
+    return is_first and world.scheduler.now - market.trades[0].time_ns < 17 * MINUTE
 
 
 def _may_be_mute(world, feed, time_ns):

@@ -45,6 +45,21 @@ def test_seeds_that_have_found_a_fault(seed):
     _storm_and_calm(seed, minutes=10)
 
 
+def test_a_markets_first_trade_is_fetched_if_it_falls_into_a_reconnect():
+    ticker = "QUIET/USDT.BINANCE"
+    with World(1, slack=SECOND, pace=DAY // SECOND).running({ticker: ["tick"]}) as world:
+        exchange = world.exchanges["BINANCE"]
+        world.scheduler.run(5 * MINUTE)
+        exchange.sockets[0].drop()
+        exchange._trade(world.markets[ticker])
+        traded_ns = world.scheduler.now
+        world.scheduler.run(3 * MINUTE)
+        assert not any(one.start_ns <= traded_ns < one.end_ns for one in world.tables.complete_time(ticker))
+        world.scheduler.run(15 * MINUTE)
+        assert len(world.tables.rows[ticker]) == 1
+        assert world.health.violations == []
+
+
 @pytest.mark.parametrize("exchange", ["BINANCE", "BYBIT"])
 def test_lanes_take_most_messages_of_each_kind(exchange):
     pytest.importorskip("relay_accel")
