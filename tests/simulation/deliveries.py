@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from relay.model.books.validity import STEP_NS
 from relay.protocol.topics import feed_name, split_feed
 from tests.simulation.scheduler import SECOND, START
 
@@ -41,6 +42,7 @@ class DeliveryAudit:
         self._delays = {}
         self._sequences = {}
         self._last_quotes = {}
+        self._unconfirmed = {}
 
     def on_read(self, socket, ticker, content):
         """An ingestor has read a trade, a quote or a book's delta."""
@@ -64,7 +66,12 @@ class DeliveryAudit:
             if self._last_quotes.get(feed) == (attempt, number):
                 return
             self._last_quotes[feed] = attempt, number
-        self._deliveries.append(Delivery(feed, number, now, socket.process))
+        delivery = Delivery(feed, number, now, socket.process)
+        self._deliveries.append(delivery)
+        if socket.kind == "book":
+            # By a clock that is behind, a delta lies in the future. It is stored only once the next one confirms that.
+            is_future = content[1] > socket.process.host.time_ns() + STEP_NS
+            self._unconfirmed[attempt] = delivery if is_future else None
 
     def violations(self, until_ns):
         """Yield what is wrong with the messages up to a time, and forget those."""
@@ -75,7 +82,7 @@ class DeliveryAudit:
         for one in due:
             if one.number in stored[one.feed]:
                 self.checked += 1
-            elif (one.feed, one.number) in unplaceable:
+            elif (one.feed, one.number) in unplaceable or one in self._unconfirmed.values():
                 continue
             elif not self._is_forced_out(one):
                 yield f"kept: {one.feed} has dropped {one.number}, read at {(one.read_ns - START) / SECOND:.1f} s"

@@ -32,6 +32,10 @@ def test_a_job_without_a_snapshot_notices_that_the_topic_has_grown(tmp_path):
     check_bars(tmp_path, 158)
 
 
+def test_a_revision_of_a_bucket_that_waits_for_the_tables_is_left_to_them(tmp_path):
+    check_bars(tmp_path, 1812632814)
+
+
 @pytest.mark.parametrize("others", [0, 1_000, 5_000])
 @pytest.mark.parametrize("has_grown", [False, True])
 def test_a_moved_key_is_found_behind_the_records_of_keys_that_stay(has_grown, others):
