@@ -255,6 +255,7 @@ class _SeriesImport:
                 now_ns=self._parameters.now_ns,
                 file_names=[one.name for one in self._parameters.inputs],
                 file_ranges=[Range(file.first_ns, file.last_ns + 1) for file in report.files if file.rows],
+                keeps_losses=self._request.is_own,
             )
 
 

@@ -35,6 +35,7 @@ from relay.tables.schema import SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.hole_fills import book_holes
 from relay.tables.store.pending import REPLACED
+from relay.tables.verify.marks import lost_ranges
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.fill.report import FillOutcome
 from spark_jobs.imports.intake import ImportStager, StagedSeries
@@ -183,6 +184,7 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
                 # Use the exact time range. Widened to whole seconds, it would delete neighboring trades with local
                 # numbers.
                 series.staging.spans = [Range(series.files[0].first_ns, series.files[0].last_ns + 1)]
+                _leave_losses_unproved(lake, series)
             if not is_dry_run:
                 known[kind] = _complete_ranges(
                     lake, ticker, kind, _widen_to_neighbor_rows(lake, ticker, kind, selection.of(kind).within)
@@ -195,6 +197,13 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
                 report.differences = _count_differing_rows(lake, series)
         warnings = _fill_edges(request, path, tables, lake, known)
     return ImportOutcome(reports, {name: counts for name, counts in intake.counts.items() if counts}, warnings)
+
+
+def _leave_losses_unproved(lake: LocalTableReader, series: StagedSeries) -> None:
+    """Let the raw messages prove no time that is marked as lost, since a file's span would outweigh the mark."""
+    [file] = series.files
+    spans = lake.read_spans(TICK, series.ticker, within=Range(file.first_ns, file.last_ns + 1))
+    file.proved = subtract_all(file.proved, lost_ranges(spans))
 
 
 def _fill_edges(

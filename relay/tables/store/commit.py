@@ -67,12 +67,14 @@ def commit_bulk(
     now_ns: int,
     file_names: Sequence[str] = (),
     file_ranges: Sequence[Range] = (),
+    keeps_losses: bool = False,
 ) -> bool:
     """Commit one series of an import or a fill, then its evidence. Files that are not committed are deleted.
 
     Args:
         read: the ranges whose stored rows were matched.
         file_names, file_ranges: the imported files' names and time ranges, needed only if stored rows are replaced.
+        keeps_losses: the new rows come from the same recording as the replaced ones, and so have the same losses.
 
     Returns:
         False if another writer has changed the rows in ``read``. The caller must then store its batches again.
@@ -90,7 +92,7 @@ def commit_bulk(
             if has_rows:
                 if pending.replaced:
                     _withdraw_spans(writer, series, union(file_ranges))
-                _commit_rows(writer, series, pending, read, file_names)
+                _commit_rows(writer, series, pending, read, file_names, keeps_losses=keeps_losses)
             if series.period_seconds and pending.covered:
                 _commit_coverage(writer, reader, series, pending.covered, now_ns)
         if has_rows:
@@ -104,12 +106,18 @@ def commit_bulk(
 
 
 def _commit_rows(
-    writer: BulkWriter, series: SeriesView, pending: PendingWrite, read: Sequence[Range], file_names: Sequence[str]
+    writer: BulkWriter,
+    series: SeriesView,
+    pending: PendingWrite,
+    read: Sequence[Range],
+    file_names: Sequence[str],
+    *,
+    keeps_losses: bool,
 ) -> None:
     """Commit the data files, and leave in ``pending`` only those that are certain to be uncommitted."""
     replaced = union(pending.replaced)
     replacing = file_names if pending.counts[REPLACED] else ()
-    _withdraw_verdicts(writer, series, replaced)
+    _withdraw_verdicts(writer, series, replaced, keeps_losses=keeps_losses)
     files = pending.files
     # A commit that raises may still have succeeded, so its files must not be deleted.
     pending.files = []
@@ -117,15 +125,15 @@ def _commit_rows(
     if not is_committed:
         pending.files = files
     # A verification may have stored a verdict on the old rows since the first withdrawal.
-    _withdraw_verdicts(writer, series, replaced)
+    _withdraw_verdicts(writer, series, replaced, keeps_losses=keeps_losses)
     if not is_committed:
         raise _WriteConflictError
 
 
-def _withdraw_verdicts(writer: BulkWriter, series: SeriesView, replaced: list[Range]) -> None:
+def _withdraw_verdicts(writer: BulkWriter, series: SeriesView, replaced: list[Range], *, keeps_losses: bool) -> None:
     if replaced and not series.period_seconds:
         with closing(VerdictWriter(writer.settings)) as verdicts:
-            verdicts.withdraw(series.ticker, KIND_OF_TABLE[series.name], replaced)
+            verdicts.withdraw(series.ticker, KIND_OF_TABLE[series.name], replaced, keeps_losses=keeps_losses)
 
 
 def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Range]) -> None:

@@ -68,8 +68,9 @@ class _Marks(NamedTuple):
         lost = union([*subtract_all(self.lost, withdrawn), *lost])
         return _Marks(subtract_all([*self.checked, *agreeing], [*differing, *lost]), lost)
 
-    def without(self, ranges: Sequence[Range]) -> _Marks:
-        return _Marks(subtract_all(self.checked, ranges), subtract_all(self.lost, ranges))
+    def without(self, ranges: Sequence[Range], *, keeps_losses: bool) -> _Marks:
+        lost = self.lost if keeps_losses else subtract_all(self.lost, ranges)
+        return _Marks(subtract_all(self.checked, ranges), lost)
 
 
 def store_findings(catalog: Catalog, findings: Sequence[Finding]) -> None:
@@ -88,12 +89,14 @@ def store_findings(catalog: Catalog, findings: Sequence[Finding]) -> None:
     _change_marks(catalog, min(starts), change)
 
 
-def withdraw_marks(catalog: Catalog, since_ns: int, changed: Callable[[str, str], Sequence[Range]]) -> None:
+def withdraw_marks(
+    catalog: Catalog, since_ns: int, changed: Callable[[str, str], Sequence[Range]], *, keeps_losses: bool
+) -> None:
     """Remove the marks of rows that are about to change. ``changed`` returns that time of a ticker and kind."""
 
     def change(marks: dict[_Series, _Marks]) -> None:
         for series, own in marks.items():
-            marks[series] = own.without(changed(*series))
+            marks[series] = own.without(changed(*series), keeps_losses=keeps_losses)
 
     if has_marks(catalog, since_ns):
         _change_marks(catalog, since_ns, change)

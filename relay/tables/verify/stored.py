@@ -72,13 +72,19 @@ def read_verdicts(
 
 
 def withdraw_verdicts(
-    catalog: Catalog, within: Range, changed: Callable[[str, str], Sequence[Range]], *, is_deleted: bool = False
+    catalog: Catalog,
+    within: Range,
+    changed: Callable[[str, str], Sequence[Range]],
+    *,
+    is_deleted: bool = False,
+    keeps_losses: bool = False,
 ) -> None:
     """Withdraw the verdicts and marks on rows that are about to change.
 
     Args:
         changed: given a ticker and a kind, returns the time that changes. All of it lies ``within``.
         is_deleted: no row will be left there, so a whole day loses its verdict.
+        keeps_losses: the time that a check has marked as lost stays so.
     """
 
     def rows_after_withdrawal(row: dict[str, Any]) -> list[dict[str, Any]]:
@@ -100,7 +106,7 @@ def withdraw_verdicts(
         if old:
             FileChange(new, old).commit(table, {})
 
-    withdraw_marks(catalog, within.start_ns, changed)
+    withdraw_marks(catalog, within.start_ns, changed, keeps_losses=keeps_losses)
     with storage_errors("reading market.verdicts"):
         table = open_table(catalog, VERDICTS_TABLE)
         if table is None or not plan_files(table.scan(overlap_filter(within))):
@@ -141,10 +147,12 @@ class VerdictWriter:
                 findings += findings_of(map(VerifiedDay.of_row, _readable_rows(table, task)))
         self.store_findings(findings)
 
-    def withdraw(self, ticker: str, kind: str, ranges: Sequence[Range]) -> None:
+    def withdraw(self, ticker: str, kind: str, ranges: Sequence[Range], *, keeps_losses: bool = False) -> None:
         """Withdraw the verdicts on some ascending ranges of a series."""
         hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
-        withdraw_verdicts(self._catalog, hull, lambda *series: ranges if series == (ticker, kind) else ())
+        withdraw_verdicts(
+            self._catalog, hull, lambda *series: ranges if series == (ticker, kind) else (), keeps_losses=keeps_losses
+        )
 
     def days(self) -> dict[Range, bool]:
         """Return the days that have verdicts, and whether any of those differs, is withdrawn or cannot be read."""

@@ -36,6 +36,10 @@ from relay.observability import Counters
 from relay.protocol.v1 import work_pb2
 from relay.tables.catalog import open_catalog
 from relay.tables.reader import open_tables
+from relay.tables.rows.loss_marks import loss_row
+from relay.tables.rows.spans import spans_table
+from relay.tables.schema import SPANS_TABLE
+from relay.tables.store.bulk import BulkWriter
 from relay.tables.verify.marks import Finding, store_findings
 from relay.transport import new_context
 from relay_client.stored.tick_flows import read_completeness_and_rows
@@ -383,6 +387,39 @@ async def test_raw_messages_do_not_fill_trades_that_their_candle_has_refuted(tmp
     again(ours, tmp_path, whole, "--fill", ticker=ticker)
 
     assert missing(ours, whole, TICK) == [lost]
+
+
+@pytest.mark.parametrize("witness", ["check", "feed"])
+@pytest.mark.parametrize(("kind", "ticker"), [(TICK, "BTC/USDT:USDT.BYBIT"), (QUOTE, BTC)], ids=["trades", "quotes"])
+@in_loop
+async def test_a_replacement_from_raw_messages_keeps_the_losses_that_were_found(tmp_path, ours, kind, ticker, witness):
+    async with SimulatedExchange() as server:
+        server.drive("bybit", "BTC/USDT:USDT", 50)
+        async with ingestor(server, tmp_path, ticker, [kind.name]) as feed:
+            await eventually(lambda: len({one.timestamp for one in feed.rows(kind)}) >= 40, what="rows")
+    messages = feed.rows(kind)
+    times = sorted({one.timestamp for one in messages})[-36:]
+    wrong = next(one for one in messages if one.timestamp == times[5])
+    if kind is TICK:
+        wrong.amount += 1
+        ours.store(TICK, table(TICK, ticker, [trade_row(one, int(one.trade_id)) for one in messages]))
+    else:
+        wrong.bid_amount += 1
+        store(ours, QUOTE, messages)
+    lost = Range(times[12], times[24])
+    if witness == "check":
+        store_findings(open_catalog(ours.settings), [Finding(ticker, kind.name, lost=[lost])])
+    else:
+        writer = BulkWriter(ours.settings)
+        view = writer.view(SPANS_TABLE, ticker)
+        writer.commit(view, view.write(spans_table([loss_row(ticker, kind.name, lost, "pong")])))
+    before = ours.rows(kind, ticker)
+
+    again(ours, tmp_path, Range(times[1], times[-2]), "--replace", ticker=ticker)
+
+    amount = itemgetter("amount" if kind is TICK else "bid_amount")
+    assert sum(map(amount, ours.rows(kind, ticker))) < sum(map(amount, before))
+    assert missing(ours, Range(times[3], times[-4]), kind) == [lost]
 
 
 def content(row, without=()):
