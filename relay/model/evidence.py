@@ -197,6 +197,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         # Sort by time: local numbers derive from clocks, so a run that fills a hole may be numbered out of order.
         runs = sorted(runs, key=lambda run: (run.first_ns, run.first))
         runs = _without_fills_of_runs(runs, whole)
+        whole += _first_instants(runs, spans, ends)
     holes = []
     for index, run in enumerate(runs):
         # Exclude the run's first and last timestamp, because a missing adjacent trade may share either one.
@@ -228,6 +229,20 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         found = subtract_all(found, subtract_all(lost, [*counted, *fetched, *whole]))
     # A jump between local numbers does not refute the span of a fetch or a file.
     return union([*found, *whole]) if is_local else found
+
+
+def _first_instants(runs: Sequence[Run], spans: Iterable[Span], ends: Mapping[int, int]) -> list[Range]:
+    """Return the first timestamps of runs, for which a page has added all trades that the run lacks.
+
+    Those trades may form a run of their own with the same timestamp. The page's span holds only once the feed's trades
+    of that timestamp are stored too, which a later trade or the feed's quiet span shows.
+    """
+    stated = {(span.first, span.start_ns) for span in spans if span.source == sources.API and span.last is None}
+    return [
+        Range(run.first_ns, run.first_ns + 1)
+        for run in runs
+        if (run.first, run.first_ns) in stated and max(run.last_ns, ends.get(run.last, 0)) > run.first_ns
+    ]
 
 
 def _without_refuted_empty_fetches(spans: Iterable[Span], runs: Sequence[Run]) -> list[Span]:

@@ -87,8 +87,6 @@ class HoleBeforeRun:
         # REST may order the trades of one instant differently than the stream, which has begun among them.
         level = [one for one in page if one.time_ns == page[at].time_ns and not is_numbered(one.native_id)]
         trades = [*(one for one in page[:at] if one.time_ns != page[at].time_ns), *level]
-        if any(one.time_ns >= first.time_ns for one in trades):
-            return self._parts(page, trades, until_ns=first.time_ns + 1)
         # This span names the run's first trade, so it has no effect until the sink has stored that.
         at_first = Span(first.time_ns, first.time_ns + 1, first=first.number)
         return self._parts(page, trades, at_first, until_ns=first.time_ns)
