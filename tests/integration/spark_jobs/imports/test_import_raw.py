@@ -422,6 +422,33 @@ async def test_a_replacement_from_raw_messages_keeps_the_losses_that_were_found(
     assert missing(ours, Range(times[3], times[-4]), kind) == [lost]
 
 
+@in_loop
+async def test_quotes_from_raw_messages_are_checked_against_the_stored_book(tmp_path, ours):
+    async with SimulatedExchange() as server, ingestor(server, tmp_path, BTC, ["quote", "book"]) as feed:
+        await feed.flow(1)
+        await feed.flow(40)
+    updates = feed.rows(BOOK)
+    quotes = feed.rows(QUOTE)
+    deltas = {one.sequence: one for one in updates if one.kind == one.DELTA}
+    before, after = [
+        (one, other)
+        for one, other in pairwise(quotes[:-10])
+        if one.sequence in deltas and one.number + 1 == other.number and one.timestamp < other.timestamp
+    ][-1]
+    # With a better bid than any quote has, this update shows that a quote was lost.
+    deltas[before.sequence].bid_prices.insert(0, 2 * max(price for one in updates for price in one.bid_prices))
+    deltas[before.sequence].bid_amounts.insert(0, 1)
+    store(ours, BOOK, updates)
+    store(ours, QUOTE, quotes[-3:])
+    within = Range(quotes[0].timestamp, quotes[-1].timestamp)
+
+    report = again(ours, tmp_path, within, "--fill", "--kind", "quotes")
+
+    assert report["series"][0]["added"] > 20
+    assert "where its book shows lost or late quotes" in report["warnings"][0]
+    assert not subtract(Range(before.timestamp + 1, after.timestamp), ours.reader.missing(QUOTE, BTC, within=within))
+
+
 def content(row, without=()):
     own = ("number", "stamp", "amount_unit", "received_at", "timestamp" if row.timestamp == row.received_at else "")
     return [(field.name, value) for field, value in row.ListFields() if field.name not in (*own, *without)]

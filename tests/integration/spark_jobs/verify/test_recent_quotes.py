@@ -15,12 +15,13 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
 from relay.tables.reader import open_tables
 from relay.tables.verify.lost_quotes import LostQuoteFinder
+from relay.tables.verify.quote_comparison import comparison_step_ns
 from spark_jobs.imports.job import ImportRequest, import_files
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.sink.job import SINKS
 from spark_jobs.verify import recent_quotes
 from spark_jobs.verify.recent import RecentChecks
-from spark_jobs.verify.recent_quotes import RecentQuoteCheck, comparison_step_ns
+from spark_jobs.verify.recent_quotes import RecentQuoteCheck
 from tests.support.exchanges.archives import MIDNIGHT, ArchiveLake, S
 from tests.support.stored.stream_jobs import DrivenJob
 
