@@ -262,6 +262,10 @@ def test_every_combination_publishes_and_logs_the_same(name, seed):
         assert (native_share(found) > 0.1) == is_native
 
 
+def test_a_book_is_published_alike_when_a_late_connection_is_replaced():
+    test_every_combination_publishes_and_logs_the_same("coinbase book", 1373923014)
+
+
 @pytest.mark.parametrize("seed", seeds(1, new=19))
 @pytest.mark.parametrize("name", [name for name in FEEDS if name not in ALIKE])
 def test_a_steady_lane_publishes_and_logs_what_the_engine_would(name, seed):

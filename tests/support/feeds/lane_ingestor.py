@@ -119,7 +119,11 @@ class Ingestor(NullSink, NullForwarder):
             clock=self,
             counters=self.counters,
             jitter=lambda _: 0,
-            rules=PlanRules(tracks_freshness=KINDS[kind].has_state, has_positions=side.ordering is Positioned),
+            rules=PlanRules(
+                tracks_freshness=KINDS[kind].has_state,
+                has_positions=side.ordering is Positioned,
+                has_books=kind == "book",
+            ),
             lanes=lanes if is_native else None,
         )
         self.connections.ping = self.connections.owes_ack = None
