@@ -22,8 +22,7 @@ from relay.model.books.stored import HEAD_COLUMNS
 from relay.model.books.withdrawals import is_update
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
-from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, common, describe, intersect, subtract, subtract_all, union
+from relay.model.ranges import Range, describe, intersect, subtract, subtract_all, union
 from relay.model.times import format_ns
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
@@ -34,14 +33,13 @@ from relay.tables.rows.correction_marks import PARSED_AGAIN, mark_rows
 from relay.tables.rows.spans import spans_table
 from relay.tables.schema import SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter
-from relay.tables.store.commit import withdraw_spans
 from relay.tables.store.hole_fills import book_holes
 from relay.tables.store.pending import REPLACED
 from relay.tables.verify.marks import lost_ranges
 from relay.tables.verify.quote_comparison import compare_quotes
 from relay.tables.verify.stored import VerdictWriter
 from spark_jobs.imports.fill.job import fill_from_files
-from spark_jobs.imports.fill.report import FillOutcome
+from spark_jobs.imports.fill.report import FillOutcome, lost_quotes_warning
 from spark_jobs.imports.intake import ImportStager, StagedSeries
 from spark_jobs.imports.job import store_staged
 from spark_jobs.imports.report import ImportOutcome
@@ -52,8 +50,6 @@ __all__ = ["RawRequest", "distinct_trades", "import_raw", "parsed_again", "save_
 
 _COMPARED_BYTES = 8 << 20
 """The size of a chunk that is only compared. It is small, because a comparison needs several times that memory."""
-_CHECK_MARGIN_NS = MINUTE_NS
-"""A delay of quotes may begin before the range, or end after it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +114,7 @@ def import_raw(
         else:
             outcome = _replace(request, path, tables, is_dry_run=is_dry_run)
     if not is_dry_run and request.kind in ("", QUOTE.name):
-        _check_quotes(request, tables, outcome)
+        outcome.warnings.extend(_check_quotes(request, tables))
     if isinstance(outcome, FillOutcome):
         _report_missing_time(outcome, request.within, tables)
     return outcome
@@ -162,31 +158,18 @@ def _extract_capture(
     return ImportRequest([path], None, is_own=True)
 
 
-def _check_quotes(request: RawRequest, tables: TableSettings, outcome: FillOutcome | ImportOutcome) -> None:
-    """Check the new quotes against the book, as a recording's are, and warn if that makes time missing."""
+def _check_quotes(request: RawRequest, tables: TableSettings) -> list[str]:
+    """Check the new quotes against the book, as a recording's are. Return a warning if that makes time missing."""
     ticker = request.ticker
-    wider = Range(max(0, request.within.start_ns - _CHECK_MARGIN_NS), request.within.end_ns + _CHECK_MARGIN_NS)
     with closing(open_tables(tables)) as lake:
-        findings = compare_quotes(lake.snapshot(QUOTE), lake.snapshot(BOOK), ticker, wider)
+        findings = compare_quotes(lake.snapshot(QUOTE), lake.snapshot(BOOK), ticker, request.within)
         if not findings:
-            return
+            return []
         known = {QUOTE.name: _complete_ranges(lake, ticker, QUOTE.name, request.within)}
         with closing(VerdictWriter(tables)) as verdicts:
             verdicts.store_findings(findings)
-        if isinstance(outcome, FillOutcome):
-            _unfill_quotes(outcome, tables, union(span for one in findings for span in one.lost))
-        if lost := _newly_missing(lake, ticker, known).get(QUOTE.name):
-            text = f"{ticker} quote is missing in {describe(lost)}, where its book shows lost or late quotes"
-            outcome.warnings.append(text)
-
-
-def _unfill_quotes(outcome: FillOutcome, tables: TableSettings, lost: Sequence[Range]) -> None:
-    """Remove lost time from the spans of a fill, which would outweigh its marks."""
-    writer = BulkWriter(tables)
-    for report in outcome.reports:
-        if report.kind == QUOTE.name:
-            withdraw_spans(writer, writer.view(QUOTE.storage.table, report.ticker), common(union(report.filled), lost))
-            report.filled = subtract_all(report.filled, lost)
+        lost = _newly_missing(lake, ticker, known).get(QUOTE.name)
+    return [lost_quotes_warning(ticker, lost)] if lost else []
 
 
 def _report_unmatched(request: RawRequest, capture: Path) -> None:

@@ -28,7 +28,7 @@ from relay.tables.store.bulk import BulkWriter, SeriesView
 from relay.tables.store.pending import REPLACED, PendingWrite
 from relay.tables.verify.stored import VerdictWriter
 
-__all__ = ["COMMIT_TRIES", "commit_bulk", "commit_spans_around", "withdraw_spans"]
+__all__ = ["COMMIT_TRIES", "commit_bulk", "commit_spans_around"]
 
 COMMIT_TRIES = 3
 """How often an import or a fill stores a series before it gives up because of other writers."""
@@ -91,7 +91,7 @@ def commit_bulk(
         with _ignore_stop_signals(), commit_spans_around(spans_table(pending.spans), commit_spans):
             if has_rows:
                 if pending.replaced:
-                    withdraw_spans(writer, series, union(file_ranges))
+                    _withdraw_spans(writer, series, union(file_ranges))
                 _commit_rows(writer, series, pending, read, file_names, keeps_losses=keeps_losses)
             if series.period_seconds and pending.covered:
                 _commit_coverage(writer, reader, series, pending.covered, now_ns)
@@ -136,8 +136,8 @@ def _withdraw_verdicts(writer: BulkWriter, series: SeriesView, replaced: list[Ra
             verdicts.withdraw(series.ticker, KIND_OF_TABLE[series.name], replaced, keeps_losses=keeps_losses)
 
 
-def withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Range]) -> None:
-    """Remove ascending ranges from the spans of imports, fills and fetches, as before their rows are replaced.
+def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Range]) -> None:
+    """Remove ascending ranges from the spans of earlier imports, fills and fetches, before their rows are replaced.
 
     Bars and kinds without a feed keep theirs, because a replacement does not remove the rows that its file lacks.
     """

@@ -28,6 +28,8 @@ _STEP_NS_MAX = 4 * MINUTE_NS
 _STEP_NS_PER_MARKET = SECOND_NS // 10
 """A step costs the same for each market however few rows it has, so many markets get longer ones."""
 _STEP_ROWS_MAX = 400_000
+_MARGIN_NS = MINUTE_NS
+"""A delay of quotes may begin before a range, or end after it."""
 
 
 class RecentRows(NamedTuple):
@@ -68,6 +70,7 @@ class QuoteComparison:
 
 def compare_quotes(quotes: SeriesSnapshot, books: SeriesSnapshot, ticker: str, within: Range) -> list[Finding]:
     """Compare a market's quotes of an earlier time with its book, as for rows that were stored afterwards."""
+    within = Range(max(0, within.start_ns - _MARGIN_NS), within.end_ns + _MARGIN_NS)
     of_books = recent_rows(books, within, ticker)
     of_quotes = recent_rows(quotes, within, ticker)
     if facts_of(ticker).has_quotes_from_books or not of_books.newest_ns or not of_quotes.newest_ns:

@@ -16,9 +16,9 @@ from relay.errors import RetryableError, SettingsError
 from relay.files.books import problem_counts
 from relay.files.reader import DUPLICATES
 from relay.model.kinds.matching import SAME_RECORD_NS
-from relay.model.kinds.registry import BOOK, KINDS
+from relay.model.kinds.registry import BOOK, KINDS, QUOTE
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range, intersect, subtract, subtract_all, union
+from relay.model.ranges import Range, common, intersect, subtract, subtract_all, union
 from relay.tables import TableSettings
 from relay.tables.backup.mirror import mirror_tables
 from relay.tables.folder_source import FolderSource
@@ -32,8 +32,10 @@ from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
 from relay.tables.store.pending import ADDED, IncompatibleRowsError, PendingWrite
 from relay.tables.store.spans import first_file_in_range
 from relay.tables.store.write import Policy, store
-from relay.tables.verify.marks import lost_ranges
-from spark_jobs.imports.fill.report import FillOutcome, FillReport
+from relay.tables.verify.marks import Finding, lost_ranges
+from relay.tables.verify.quote_comparison import compare_quotes
+from relay.tables.verify.stored import VerdictWriter
+from spark_jobs.imports.fill.report import FillOutcome, FillReport, lost_quotes_warning
 from spark_jobs.imports.job import import_files
 from spark_jobs.imports.request import ImportRequest, file_name
 
@@ -78,7 +80,8 @@ def fill_from_files(
                     "if each has all from its first to its last, pass --complete"
                 )
         with closing(_Filler(tables, is_dry_run=is_dry_run, holes=holes, is_own=request.is_own)) as filler:
-            return FillOutcome(filler.fill(scratch, "*"), warnings, is_dry_run)
+            reports = filler.fill(scratch, "*")
+            return FillOutcome(reports, [*warnings, *filler.warnings], is_dry_run)
 
 
 def fill_from_backups(
@@ -122,6 +125,7 @@ class _Filler:
         self._tables = open_tables(tables)
         self._is_dry_run = is_dry_run
         self._holes = holes
+        self.warnings: list[str] = []
 
     def close(self) -> None:
         self._tables.close()
@@ -129,7 +133,11 @@ class _Filler:
     def fill(self, source: TableSettings, pattern: str, *, kind: str = "", name: str = "") -> list[FillReport]:
         """Fill each matching series from a source. ``name``, if given, replaces the rows' stored file names."""
         with closing(open_tables(source)) as lake:
-            return [self._fill_series(lake, offered, name) for offered in lake.inventory(pattern, kind=kind)]
+            series = lake.inventory(pattern, kind=kind)
+            if self._is_own:
+                # Quotes are checked against their book, so that is filled first.
+                series = sorted(series, key=lambda one: one.kind == QUOTE.name)
+            return [self._fill_series(lake, offered, name) for offered in series]
 
     def _fill_series(self, source: LocalTableReader, offered: StoredSeries, name: str) -> FillReport:
         if offered.kind == BOOK.name:
@@ -137,6 +145,9 @@ class _Filler:
             # backup. So the evidence is read from the rows.
             [proved] = source.proved_of([FeedRange(offered.ticker, offered.kind, offered.span)])
             offered = replace(offered, covered=tuple(proved))
+        if offered.kind == QUOTE.name and self._is_own:
+            lost = self._mark_lost_quotes(source, offered)
+            offered = replace(offered, covered=tuple(subtract_all(offered.covered, lost)))
         for _ in range(COMMIT_TRIES):
             batch, report = self._plan(source, offered, name)
             try:
@@ -149,6 +160,23 @@ class _Filler:
         raise RetryableError(
             f"the platform keeps writing the missing time of {offered.ticker} {offered.kind}; run the fill again later"
         )
+
+    def _mark_lost_quotes(self, source: LocalTableReader, offered: StoredSeries) -> list[Range]:
+        """Mark and return the missing time in which the stored book shows that the offered quotes are lost or late.
+
+        The marks go before the rows, so that no interruption leaves that time complete.
+        """
+        ticker = offered.ticker
+        findings = compare_quotes(source.snapshot(QUOTE), self._tables.snapshot(BOOK), ticker, offered.span)
+        missing = self._tables.missing(QUOTE, ticker, within=offered.span)
+        lost = common(union(span for one in findings for span in one.lost), missing)
+        if not lost:
+            return []
+        self.warnings.append(lost_quotes_warning(ticker, lost))
+        if not self._is_dry_run:
+            with closing(VerdictWriter(self._settings)) as verdicts:
+                verdicts.store_findings([Finding(ticker, QUOTE.name, lost=lost)])
+        return lost
 
     def _plan(self, source: LocalTableReader, offered: StoredSeries, name: str) -> tuple[CopyBatch, FillReport]:
         """Find the missing time of a series at the table's current version."""

@@ -9,7 +9,7 @@ from relay.model.ranges import Range, describe
 from relay.model.times import format_ns
 from relay.tables.rows.deleted import series_name
 
-__all__ = ["FillOutcome", "FillReport"]
+__all__ = ["FillOutcome", "FillReport", "lost_quotes_warning"]
 
 _EXAMPLES_MAX = 5
 
@@ -83,6 +83,11 @@ class FillOutcome:
         """Return the outcome as lines of text."""
         lines = [line for one in self.reports for line in one.lines()]
         return [*lines, "Dry run: nothing was stored."] if self.is_dry_run else lines
+
+
+def lost_quotes_warning(ticker: str, lost: list[Range]) -> str:
+    """Return the warning for time that the check of quotes against their book has found."""
+    return f"{ticker} quote is missing in {describe(lost)}, where its book shows lost or late quotes"
 
 
 def _format_ranges(ranges: list[Range]) -> list[dict[str, str]]:

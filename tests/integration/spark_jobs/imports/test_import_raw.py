@@ -422,8 +422,11 @@ async def test_a_replacement_from_raw_messages_keeps_the_losses_that_were_found(
     assert missing(ours, Range(times[3], times[-4]), kind) == [lost]
 
 
+@pytest.mark.parametrize("case", ["fill", "fill that ends after its commit", "replace"])
 @in_loop
-async def test_quotes_from_raw_messages_are_checked_against_the_stored_book(tmp_path, ours):
+async def test_quotes_from_raw_messages_are_checked_against_the_stored_book(tmp_path, ours, monkeypatch, case):
+    if "ends" in case:
+        monkeypatch.setattr("spark_jobs.imports.raw._check_quotes", lambda *_: [])
     async with SimulatedExchange() as server, ingestor(server, tmp_path, BTC, ["quote", "book"]) as feed:
         await feed.flow(1)
         await feed.flow(40)
@@ -439,13 +442,14 @@ async def test_quotes_from_raw_messages_are_checked_against_the_stored_book(tmp_
     deltas[before.sequence].bid_prices.insert(0, 2 * max(price for one in updates for price in one.bid_prices))
     deltas[before.sequence].bid_amounts.insert(0, 1)
     store(ours, BOOK, updates)
-    store(ours, QUOTE, quotes[-3:])
+    quotes[-2].bid_amount += case == "replace"
+    store(ours, QUOTE, quotes if case == "replace" else quotes[-3:])
     within = Range(quotes[0].timestamp, quotes[-1].timestamp)
 
-    report = again(ours, tmp_path, within, "--fill", "--kind", "quotes")
+    report = again(ours, tmp_path, within, f"--{case.split()[0]}", "--kind", "quotes")
 
-    assert report["series"][0]["added"] > 20
-    assert "where its book shows lost or late quotes" in report["warnings"][0]
+    assert len(ours.rows(QUOTE, BTC)) >= len(quotes) - 1
+    assert "where its book shows lost or late quotes" in json.dumps(report)
     assert not subtract(Range(before.timestamp + 1, after.timestamp), ours.reader.missing(QUOTE, BTC, within=within))
 
 
