@@ -133,11 +133,8 @@ class _Filler:
     def fill(self, source: TableSettings, pattern: str, *, kind: str = "", name: str = "") -> list[FillReport]:
         """Fill each matching series from a source. ``name``, if given, replaces the rows' stored file names."""
         with closing(open_tables(source)) as lake:
-            series = lake.inventory(pattern, kind=kind)
-            if self._is_own:
-                # Quotes are checked against their book, so that is filled first.
-                series = sorted(series, key=lambda one: one.kind == QUOTE.name)
-            return [self._fill_series(lake, offered, name) for offered in series]
+            # The inventory is sorted by kind, so a book is filled before the quotes that are checked against it.
+            return [self._fill_series(lake, offered, name) for offered in lake.inventory(pattern, kind=kind)]
 
     def _fill_series(self, source: LocalTableReader, offered: StoredSeries, name: str) -> FillReport:
         if offered.kind == BOOK.name:
