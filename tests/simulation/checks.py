@@ -411,7 +411,12 @@ def _is_lost_for_good(world, market, trade):
 
 def _awaits_poll(world, market, due):
     """The exchange has not sent the last trades, which only a poll can show. Those that it has sent are stored."""
-    lost = list(takewhile(market.unrevealed_trades.__contains__, reversed(due)))
+
+    def is_unknown(trade):
+        is_just_revealed = world.scheduler.now - market.revealed_ns.get(trade, 0) < _REPORTED_WITHIN
+        return trade in market.unrevealed_trades or is_just_revealed
+
+    lost = list(takewhile(is_unknown, reversed(due)))
     if not lost or world.scheduler.now - lost[-1].time_ns >= 11 * MINUTE:
         return False
     sent = due[: -len(lost)]

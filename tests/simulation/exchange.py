@@ -71,6 +71,7 @@ class Market:
         served: the trades of the present listing.
         delivered: the serials that an ingestor has read from a socket.
         subscribed_ns: when its trades were last subscribed.
+        revealed_ns: for each trade that was not sent, when a later one showed that.
     """
 
     def __init__(self, ticker, pause, first_id, now):
@@ -84,6 +85,7 @@ class Market:
         self.delivered = set()
         self.subscribed_ns = 0
         self.unrevealed_trades = set()
+        self.revealed_ns = {}
         self.mute_books = []
         self.lost_sequences = set()
         self.unrevealed_sequences = set()
@@ -350,6 +352,7 @@ class Socket:
         if what == "trade" and not self._is_closed:
             revealed = {one for one in self._lost.get(ticker, ()) if one < content}
             market = self._exchange.markets[ticker]
+            market.revealed_ns |= dict.fromkeys(revealed & market.unrevealed_trades, self.process.scheduler.now)
             market.unrevealed_trades -= revealed
             if not self.process.is_dead:
                 market.delivered.add(Trade(*content).serial)
