@@ -223,10 +223,13 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
             known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))
     found = [Range(first, last + 1) for first, last in known.spans]
     if lost := [Range(span.start_ns, span.end_ns) for span in spans if span.last == LOSS_NUMBER]:
-        # The exchange's ids, a fetch and a file outweigh the mark of a loss.
+        # The exchange's ids, a fetch and a file outweigh the mark of a loss. Raw messages have that loss too.
         counted = [Range(run.first_ns + 1, run.last_ns) for run in runs if has_exchange_ids(run)]
         fetched = [Range(span.start_ns, span.end_ns) for span in spans if span.source == sources.API]
-        found = subtract_all(found, subtract_all(lost, [*counted, *fetched, *whole]))
+        stated, _, _ = _index_spans(span for span in spans if not sources.is_raw_source(span.source))
+        lost = subtract_all(lost, [*counted, *fetched, *stated])
+        found = subtract_all(found, lost)
+        whole = subtract_all(whole, lost)
     # A jump between local numbers does not refute the span of a fetch or a file.
     return union([*found, *whole]) if is_local else found
 

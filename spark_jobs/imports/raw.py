@@ -23,7 +23,7 @@ from relay.model.books.withdrawals import is_update
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
 from relay.model.ranges import Range, describe, intersect, subtract, subtract_all, union
-from relay.model.times import format_ns
+from relay.model.sources import raw_name
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
@@ -35,7 +35,6 @@ from relay.tables.schema import SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.hole_fills import book_holes
 from relay.tables.store.pending import REPLACED
-from relay.tables.verify.marks import lost_ranges
 from relay.tables.verify.quote_comparison import compare_quotes
 from relay.tables.verify.stored import VerdictWriter
 from spark_jobs.imports.fill.job import fill_from_files
@@ -104,7 +103,7 @@ def import_raw(
     """
     with tempfile.TemporaryDirectory(prefix="relay-raw-") as folder:
         # The file's name is stored as the rows' source, and is the argument for --undo.
-        path = Path(folder, "raw-" + format_ns(request.within.start_ns).replace(":", "").replace("-", ""))
+        path = Path(folder, raw_name(request.within.start_ns))
         outcome: FillOutcome | ImportOutcome
         if is_fill:
             selection = _selection(request, tables, is_trusted=True)
@@ -205,7 +204,6 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
                 # Use the exact time range. Widened to whole seconds, it would delete neighboring trades with local
                 # numbers.
                 series.staging.spans = [Range(series.files[0].first_ns, series.files[0].last_ns + 1)]
-                _leave_losses_unproved(lake, series)
             if not is_dry_run:
                 known[kind] = _complete_ranges(
                     lake, ticker, kind, _widen_to_neighbor_rows(lake, ticker, kind, selection.of(kind).within)
@@ -218,13 +216,6 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
                 report.differences = _count_differing_rows(lake, series)
         warnings = _fill_edges(request, path, tables, lake, known)
     return ImportOutcome(reports, {name: counts for name, counts in intake.counts.items() if counts}, warnings)
-
-
-def _leave_losses_unproved(lake: LocalTableReader, series: StagedSeries) -> None:
-    """Let the raw messages prove no time that is marked as lost, since a file's span would outweigh the mark."""
-    [file] = series.files
-    spans = lake.read_spans(TICK, series.ticker, within=Range(file.first_ns, file.last_ns + 1))
-    file.proved = subtract_all(file.proved, lost_ranges(spans))
 
 
 def _fill_edges(

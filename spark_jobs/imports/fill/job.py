@@ -196,6 +196,8 @@ class _Filler:
             # from elsewhere can show that the check was wrong.
             if name or self._is_own or KINDS[offered.kind].has_state:
                 refuted = lost_ranges(self._tables.read_spans(KINDS[offered.kind], ticker, within=within))
+            if self._is_own:
+                offered = replace(offered, covered=tuple(subtract_all(offered.covered, refuted)))
         # The last trade of a source with coarse times may have happened after its range.
         widened = Range(within.start_ns, within.end_ns + SAME_RECORD_NS)
         [deleted] = self._tables.deleted_of([asked._replace(within=widened)])

@@ -422,6 +422,27 @@ async def test_a_replacement_from_raw_messages_keeps_the_losses_that_were_found(
     assert missing(ours, Range(times[3], times[-4]), kind) == [lost]
 
 
+@pytest.mark.parametrize("option", ["--fill", "--replace"])
+@in_loop
+async def test_a_later_check_makes_trades_from_raw_messages_missing(tmp_path, ours, option):
+    ticker = "BTC/USDT:USDT.BYBIT"
+    async with SimulatedExchange() as server:
+        server.drive("bybit", "BTC/USDT:USDT", 50)
+        async with ingestor(server, tmp_path, ticker, ["tick"]) as feed:
+            await feed.flow(60)
+    rows = [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+    ours.store(TICK, table(TICK, ticker, rows if option == "--replace" else [*rows[:5], *rows[-5:]]))
+    whole = Range(rows[2]["time_ns"], rows[-3]["time_ns"])
+    again(ours, tmp_path, whole, option, ticker=ticker)
+    inner = Range(rows[10]["time_ns"], rows[50]["time_ns"])
+    assert missing(ours, inner, TICK) == []
+    lost = Range(rows[20]["time_ns"], rows[40]["time_ns"])
+
+    store_findings(open_catalog(ours.settings), [Finding(ticker, TICK.name, lost=[lost])])
+
+    assert missing(ours, inner, TICK) == [lost]
+
+
 @pytest.mark.parametrize("case", ["fill", "fill that ends after its commit", "replace"])
 @in_loop
 async def test_quotes_from_raw_messages_are_checked_against_the_stored_book(tmp_path, ours, monkeypatch, case):
