@@ -371,14 +371,18 @@ async def test_trades_of_two_ingestors_are_filled_and_replaced_once(tmp_path, ou
     } <= parsed
 
 
-@in_loop
-async def test_raw_messages_do_not_fill_trades_that_their_candle_has_refuted(tmp_path, ours):
+async def sixty_trades_without_ids(tmp_path):
     ticker = "BTC/USDT:USDT.BYBIT"
     async with SimulatedExchange() as server:
         server.drive("bybit", "BTC/USDT:USDT", 50)
         async with ingestor(server, tmp_path, ticker, ["tick"]) as feed:
             await feed.flow(60)
-    rows = [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+    return ticker, [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+
+
+@in_loop
+async def test_raw_messages_do_not_fill_trades_that_their_candle_has_refuted(tmp_path, ours):
+    ticker, rows = await sixty_trades_without_ids(tmp_path)
     ours.store(TICK, table(TICK, ticker, rows))
     whole = Range(rows[0]["time_ns"] + 1, rows[-1]["time_ns"])
     lost = Range(rows[20]["time_ns"], rows[40]["time_ns"])
@@ -425,12 +429,7 @@ async def test_a_replacement_from_raw_messages_keeps_the_losses_that_were_found(
 @pytest.mark.parametrize("option", ["--fill", "--replace"])
 @in_loop
 async def test_a_later_check_makes_trades_from_raw_messages_missing(tmp_path, ours, option):
-    ticker = "BTC/USDT:USDT.BYBIT"
-    async with SimulatedExchange() as server:
-        server.drive("bybit", "BTC/USDT:USDT", 50)
-        async with ingestor(server, tmp_path, ticker, ["tick"]) as feed:
-            await feed.flow(60)
-    rows = [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+    ticker, rows = await sixty_trades_without_ids(tmp_path)
     ours.store(TICK, table(TICK, ticker, rows if option == "--replace" else [*rows[:5], *rows[-5:]]))
     whole = Range(rows[2]["time_ns"], rows[-3]["time_ns"])
     again(ours, tmp_path, whole, option, ticker=ticker)
