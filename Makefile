@@ -20,7 +20,7 @@ SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pypr
 # uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup up down test quick release-check docs site dist accelerator tunnel install-test check format wheel bench soak strength fuzz compose-test lock jars clean help
+.PHONY: setup up down test quick release-check docs site dist accelerator tunnel install-test check format wheel bench soak strength fuzz compose-test upgrade-test lock jars clean help
 
 help:            ## show these targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -86,6 +86,9 @@ fuzz:            ## ten million mutated SBE messages, market messages, records, 
 
 compose-test: $(READY) ## the same platform in containers: alone, with Spark workers and three managers, and with keys
 	@$(BIN)/python -m tests.compose $(ARGS)
+
+upgrade-test: $(READY) ## upgrade a recording platform from the last release, go on through faults, and compare its tables with the truth (MINUTES=60)
+	@$(BIN)/python -m tests.upgrade --minutes=$(MINUTES) $(ARGS)
 
 jars: $(READY)   ## fetch the jars of Kafka and Spark
 	@$(BIN)/relay doctor --fetch

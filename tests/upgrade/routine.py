@@ -1,0 +1,82 @@
+"""What the operator does: record, upgrade, back up, parse raw messages again, and read the verdicts."""
+
+import json
+from pathlib import Path
+
+from relay.model.times import format_ns
+from relay.observability.verdict_note import read_note
+from tests.support.processes import wait_until
+from tests.upgrade.markets import MARKETS
+from tests.upgrade.stage import Stage, retried, succeeded, wait_for_end
+
+_READING = Path(__file__).with_name("reading.py")
+_VERDICTS = """
+import json, sys
+from relay_client import Client
+with Client() as client:
+    days = [day for ticker in sys.argv[1:] for day in client.checks.verdicts(ticker)]
+print(json.dumps([[day.ticker, day.kind, day.verdict] for day in days]))
+"""
+
+
+def add_recordings(stage: Stage) -> None:
+    for kinds in dict.fromkeys(MARKETS.values()):
+        tickers = [ticker for ticker, own in MARKETS.items() if own == kinds]
+        retried(lambda t=tickers, k=kinds: stage.relay("record", "add", *t, "--kind", ",".join(k), "--bars", "1m"), 120)
+
+
+def wait_until_healthy(stage: Stage) -> None:
+    retried(lambda: stage.relay("status"), 300)
+
+
+def back_up(stage: Stage, name: str) -> None:
+    assert "copied" in stage.relay("backup", stage.folder / name)
+
+
+def upgrade(stage: Stage, environment: Path) -> None:
+    """Follow docs/upgrading.md for a change of the Python: stop, and start from a new environment."""
+    pids = [stage.platform.process.pid, *stage.pids().values()]
+    try:
+        stage.relay("down")
+        wait_for_end(pids)
+        _read(stage, "before")
+    finally:
+        stage.platform.process.terminate(120)
+        stage.environment = environment
+        stage.platform.use(environment)
+        stage.platform.start()
+
+
+def fill_from_raw_messages(stage: Stage, ticker: str, start_ns: int) -> None:
+    stage.relay("import", "--raw", ticker, "--start", format_ns(start_ns), "--fill")
+
+
+def replace_from_raw_messages(stage: Stage, ticker: str, earliest_ns: int) -> None:
+    """Replace only some minutes, so that most of the rows that are compared are those of the feeds."""
+    end_ns = stage.now_ns() - 60 * 10**9
+    start_ns = max(earliest_ns, end_ns - 300 * 10**9)
+    stage.relay("import", "--raw", ticker, "--start", format_ns(start_ns), "--end", format_ns(end_ns), "--replace")
+
+
+def await_daily_verification(stage: Stage, midnight_ns: int) -> None:
+    """The platform starts it by itself, ten minutes after the last start of its jobs."""
+    checkpoints = stage.data / "checkpoints"
+    date = format_ns(midnight_ns - 1)[:10]
+    what = f"the verification of {date}"
+    wait_until(lambda: read_note(checkpoints).summary.startswith(date), what=what, deadline_s=600, every_s=5)
+    note = read_note(checkpoints)
+    assert not note.failures, note
+    done = stage.run("python", "-c", _VERDICTS, *MARKETS)
+    succeeded(done)
+    verdicts = json.loads(done.stdout)
+    assert not [one for one in verdicts if one[2] == "differs"], note
+    agreeing = {ticker for ticker, kind, verdict in verdicts if (kind, verdict) == ("tick", "agrees")}
+    assert agreeing == set(MARKETS), f"expected the trades of each market to agree, got {verdicts}"
+
+
+def read_result(stage: Stage, start_ns: int, end_ns: int) -> None:
+    retried(lambda: _read(stage, "after", str(start_ns), str(end_ns)), 60)
+
+
+def _read(stage: Stage, name: str, *span: str) -> None:
+    succeeded(stage.run("python", "-I", _READING, stage.data, stage.folder / name, json.dumps(MARKETS), *span))
