@@ -20,6 +20,7 @@ from relay.model.ranges import Range, subtract
 from relay.model.sources import FEED, file_source
 from relay.protocol.recordings import BARS
 from relay.tables.rows.imported import MARKED_TABLES, without_simulated
+from relay.tables.rows.loss_marks import outlives_recording
 from relay.tables.rows.source_rows import source_arrow_filter, source_conditions
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 
@@ -104,6 +105,10 @@ class Deletion:
         if self.stored is None:
             return [self.deleted_range(period_seconds)]
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
+
+    def ends_losses(self, kind: str) -> bool:
+        """Return whether the marks of a kind's lost time are deleted together with its rows."""
+        return self.is_retention or (self.deleted_source in ("", FEED) and not outlives_recording(kind))
 
     def has_deleted_feed_row(self, ticker: str, kind: str, time_ns: int) -> bool:
         """Return whether this deletion explains why a feed's row of this time is not stored."""

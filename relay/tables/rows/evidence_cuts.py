@@ -28,15 +28,16 @@ def cut_coverage(cut_of: CutOf, coverage: pa.Table) -> pa.Table:
     return left.filter(pc.or_(pc.or_(_has_ranges(left), pc.invert(_has_ranges(coverage))), left["is_last"]))
 
 
-def cut_spans(cut_of: CutOf, spans: pa.Table) -> pa.Table:
+def cut_spans(cut_of: CutOf, spans: pa.Table, *, ends_losses: Callable[[str], bool] = lambda _: False) -> pa.Table:
     """Remove time ranges from spans, and return the spans that remain.
 
     A span with ``first_number`` or ``last_number`` proves its time only while that trade is stored, so it is not
-    shortened.
+    shortened. The mark of a loss is cut only if ``ends_losses`` is true for its kind.
     """
     rows = []
     for row in spans.to_pylist():
-        cut = cut_of(row)
+        is_kept = row["last_number"] == LOSS_NUMBER and not ends_losses(row["kind"])
+        cut = () if is_kept else cut_of(row)
         left = subtract(Range(row["start_ns"], row["end_ns"]), cut)
         if cut and not left:
             continue

@@ -142,6 +142,7 @@ class TableDeleter(TableRewriter):
             deletion.deleted_range(0),
             lambda ticker, kind: cuts((ticker, kind, 0)),
             is_deleted=not deletion.deleted_source,
+            ends_losses=deletion.ends_losses,
         )
         books = self._books_at_end(deletion)
         self._remove(self._removals_by_table(deletion, cuts), is_due=is_deletion_pending)
@@ -427,4 +428,4 @@ def _remaining_spans(cuts: Callable[[_Series], Sequence[Range]], deletion: Delet
             return [deletion.deleted_range(0)]
         return cuts((row["ticker"], row["kind"], 0))
 
-    return cut_spans(cut_of, spans)
+    return cut_spans(cut_of, spans, ends_losses=deletion.ends_losses)

@@ -8,7 +8,6 @@ from typing import Any
 
 from pyiceberg.expressions import AlwaysTrue
 
-from relay.model.evidence import LOSS_NUMBER
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
 from relay.tables.iceberg.claims import EVIDENCE_TABLES, Claims, claims_after
@@ -51,7 +50,7 @@ class LostCommits(TableRewriter):
             return claims.get((ticker, 0), ()) if own_kind == kind else ()
 
         def of_span(row: Mapping[str, Any]) -> Sequence[Range]:
-            return () if row["last_number"] == LOSS_NUMBER else of_series(row["ticker"], row["kind"])
+            return of_series(row["ticker"], row["kind"])
 
         def of_coverage(row: Mapping[str, Any]) -> Sequence[Range]:
             return claims.get((row["ticker"], row["period_seconds"]), ())

@@ -23,7 +23,7 @@ from pyiceberg.table import Table
 
 from relay.errors import RetryableError, SettingsError
 from relay.model.books.validity import SET_ASIDE
-from relay.model.evidence import LOSS_NUMBER, SpanSource
+from relay.model.evidence import SpanSource
 from relay.model.kinds.matching import matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import SECOND_NS
@@ -187,7 +187,6 @@ class _LostTimeRanges:
     def _ranges_for_span_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
         # Drop a feed's span if a file of gaps is lost, because one of those gaps may have refuted it.
         is_refutable = (row["source"], row["kind"]) == (SpanSource.FEED, TICK.name) and row["last_number"] is not None
-        is_refutable &= row["last_number"] != LOSS_NUMBER
         if is_refutable and any(self._may_hold(one, row["ticker"], 0) for one in self._gaps):
             return [Range(row["start_ns"], row["end_ns"])]
         return self.ranges_for_series(row["ticker"], row["kind"], 0)

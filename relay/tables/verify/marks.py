@@ -68,8 +68,8 @@ class _Marks(NamedTuple):
         lost = union([*subtract_all(self.lost, withdrawn), *lost])
         return _Marks(subtract_all([*self.checked, *agreeing], [*differing, *lost]), lost)
 
-    def without(self, ranges: Sequence[Range], *, keeps_losses: bool) -> _Marks:
-        lost = self.lost if keeps_losses else subtract_all(self.lost, ranges)
+    def without(self, ranges: Sequence[Range], *, ends_losses: bool) -> _Marks:
+        lost = subtract_all(self.lost, ranges) if ends_losses else self.lost
         return _Marks(subtract_all(self.checked, ranges), lost)
 
 
@@ -90,13 +90,17 @@ def store_findings(catalog: Catalog, findings: Sequence[Finding]) -> None:
 
 
 def withdraw_marks(
-    catalog: Catalog, since_ns: int, changed: Callable[[str, str], Sequence[Range]], *, keeps_losses: bool
+    catalog: Catalog,
+    since_ns: int,
+    changed: Callable[[str, str], Sequence[Range]],
+    *,
+    ends_losses: Callable[[str], bool],
 ) -> None:
     """Remove the marks of rows that are about to change. ``changed`` returns that time of a ticker and kind."""
 
     def change(marks: dict[_Series, _Marks]) -> None:
-        for series, own in marks.items():
-            marks[series] = own.without(changed(*series), keeps_losses=keeps_losses)
+        for (ticker, kind), own in marks.items():
+            marks[ticker, kind] = own.without(changed(ticker, kind), ends_losses=ends_losses(kind))
 
     if has_marks(catalog, since_ns):
         _change_marks(catalog, since_ns, change)

@@ -26,6 +26,7 @@ from relay.tables.commits.transaction import commit
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import equal_filter, overlap_filter, tickers_filter
 from relay.tables.iceberg.data_files import write_files
+from relay.tables.rows.loss_marks import outlives_recording
 from relay.tables.schema import VERDICTS_COLUMNS, VERDICTS_TABLE, conform_to_schema
 from relay.tables.verify.findings import findings_of
 from relay.tables.verify.marks import Finding, has_marks, store_findings, withdraw_marks
@@ -77,14 +78,14 @@ def withdraw_verdicts(
     changed: Callable[[str, str], Sequence[Range]],
     *,
     is_deleted: bool = False,
-    keeps_losses: bool = False,
+    ends_losses: Callable[[str], bool] = lambda _: False,
 ) -> None:
     """Withdraw the verdicts and marks on rows that are about to change.
 
     Args:
         changed: given a ticker and a kind, returns the time that changes. All of it lies ``within``.
         is_deleted: no row will be left there, so a whole day loses its verdict.
-        keeps_losses: the time that a check has marked as lost stays so.
+        ends_losses: given a kind, returns whether the time that a check has marked as lost loses that mark.
     """
 
     def rows_after_withdrawal(row: dict[str, Any]) -> list[dict[str, Any]]:
@@ -106,7 +107,7 @@ def withdraw_verdicts(
         if old:
             FileChange(new, old).commit(table, {})
 
-    withdraw_marks(catalog, within.start_ns, changed, keeps_losses=keeps_losses)
+    withdraw_marks(catalog, within.start_ns, changed, ends_losses=ends_losses)
     with storage_errors("reading market.verdicts"):
         table = open_table(catalog, VERDICTS_TABLE)
         if table is None or not plan_files(table.scan(overlap_filter(within))):
@@ -148,10 +149,12 @@ class VerdictWriter:
         self.store_findings(findings)
 
     def withdraw(self, ticker: str, kind: str, ranges: Sequence[Range], *, keeps_losses: bool = False) -> None:
-        """Withdraw the verdicts on some ascending ranges of a series."""
-        hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
+        """Withdraw the verdicts on some ascending ranges of a series, whose rows are about to be replaced."""
         withdraw_verdicts(
-            self._catalog, hull, lambda *series: ranges if series == (ticker, kind) else (), keeps_losses=keeps_losses
+            self._catalog,
+            Range(ranges[0].start_ns, ranges[-1].end_ns),
+            lambda *series: ranges if series == (ticker, kind) else (),
+            ends_losses=lambda _: not (keeps_losses or outlives_recording(kind)),
         )
 
     def days(self) -> dict[Range, bool]:

@@ -19,7 +19,7 @@ from relay.model.books.levels import PriceLevels
 from relay.model.books.stored import missing_of
 from relay.model.id_series import SERIES_STEP
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
-from relay.model.ranges import Range
+from relay.model.ranges import Range, subtract_all
 from relay.model.times import format_ns
 from relay.supervisor.folder.backup import back_up
 from relay.tables.catalog import open_catalog
@@ -34,10 +34,12 @@ from relay.tables.verify.marks import Finding, store_findings
 from relay_client.cli.data import command as data
 from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
+from spark_jobs.upkeep.deletion.cli import set_aside
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file
 from tests.integration.spark_jobs.imports.test_import_kinds import capture
 from tests.support.feeds.books import pager, stored_books, table_of
 from tests.support.stored.lake import DAY_NS, FIRST_DAY_NS
+from tests.support.stored.stored_files import flip, stored_paths
 
 BYBIT = "BTC/USDT.BYBIT"
 STEP_NS = 500_000_000
@@ -385,9 +387,7 @@ def test_a_source_with_the_same_rows_does_not_fill_time_that_the_feed_has_marked
     lost = Range(at(10), at(20))
     for one in (ours, theirs):
         one.store(kind, local_trades([range(40)]) if kind is TICK else recorded_quotes(range(40), is_dated=False))
-    writer = BulkWriter(ours.settings)
-    view = writer.view(SPANS_TABLE, BYBIT)
-    writer.commit(view, view.write(spans_table([loss_row(BYBIT, kind.name, lost, "pong")])))
+    mark_as_lost(ours, kind, lost, "pong")
     assert ours.missing() == {(BYBIT, kind.name): [lost]}
     ours.fill(theirs.data)
     assert ours.missing() == {(BYBIT, kind.name): [lost]}
@@ -409,6 +409,45 @@ def test_a_backup_from_before_a_check_does_not_fill_trades_that_their_candle_has
     store_findings(open_catalog(ours.settings), [Finding(BYBIT, "tick", lost=[lost])])
     ours.fill(theirs.data)
     assert ours.missing() == {(BYBIT, "tick"): [lost]}
+
+
+def mark_as_lost(installation, kind, lost, witness):
+    if witness == "check":
+        store_findings(open_catalog(installation.settings), [Finding(BYBIT, kind.name, lost=[lost])])
+        return
+    writer = BulkWriter(installation.settings)
+    view = writer.view(SPANS_TABLE, BYBIT)
+    writer.commit(view, view.write(spans_table([loss_row(BYBIT, kind.name, lost, witness)])))
+
+
+@pytest.mark.parametrize("removal", ["undo", "damage"])
+@pytest.mark.parametrize("witness", ["check", "book"])
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_lost_time_is_missing_again_when_the_rows_that_filled_it_are_removed(ours, theirs, kind, witness, removal):
+    def rows(steps):
+        if kind is QUOTE:
+            return recorded_quotes(steps, is_dated=True)
+        kept = local_trades([range(40)]).filter(pc.field("time_ns").isin([at(step) for step in steps]))
+        numbers = pa.array(range(at(0) // 1_000, at(0) // 1_000 + len(kept)))
+        return kept.set_column(kept.schema.get_field_index("trade_number"), kept.field("trade_number"), numbers)
+
+    lost = Range(at(14) + 1, at(25))
+    ours.store(kind, rows([*range(15), *range(25, 40)]))
+    theirs.store(kind, rows(range(40)))
+    mark_as_lost(ours, kind, lost, witness)
+    recorded = set(stored_paths(ours.settings, kind.storage.table))
+    ours.fill(theirs.data)
+    assert ours.missing() == {}
+
+    if removal == "undo":
+        ours.run(command, "--undo", theirs.data, "--yes")
+    else:
+        [filled] = set(stored_paths(ours.settings, kind.storage.table)) - recorded
+        flip(filled)
+        ours.run(set_aside, "--yes")
+
+    assert len(ours.rows(kind, BYBIT)) == len(rows([*range(15), *range(25, 40)]))
+    assert subtract_all([Range(at(15), at(24) + 1)], ours.missing()[BYBIT, kind.name]) == []
 
 
 def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):

@@ -42,6 +42,7 @@ from relay.tables.schema import SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.verify.marks import Finding, store_findings
 from relay.transport import new_context
+from relay_client.cli.data import command as data
 from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.raw import RawRequest, save_capture
@@ -440,6 +441,20 @@ async def test_a_later_check_makes_trades_from_raw_messages_missing(tmp_path, ou
     store_findings(open_catalog(ours.settings), [Finding(ticker, TICK.name, lost=[lost])])
 
     assert missing(ours, inner, TICK) == [lost]
+
+
+@in_loop
+async def test_deleted_trades_come_back_from_raw_messages_with_their_losses(tmp_path, ours):
+    ticker, rows = await sixty_trades_without_ids(tmp_path)
+    ours.store(TICK, table(TICK, ticker, rows))
+    lost = Range(rows[20]["time_ns"], rows[40]["time_ns"])
+    store_findings(open_catalog(ours.settings), [Finding(ticker, TICK.name, lost=[lost])])
+    ours.run(data, "delete", ticker, "--kind", "tick", "--yes")
+    assert ours.reader.inventory(ticker) == []
+
+    again(ours, tmp_path, Range(rows[2]["time_ns"], rows[-3]["time_ns"]), "--replace", ticker=ticker)
+
+    assert missing(ours, Range(rows[10]["time_ns"], rows[50]["time_ns"]), TICK) == [lost]
 
 
 @pytest.mark.parametrize("case", ["fill", "fill that ends after its commit", "replace"])
