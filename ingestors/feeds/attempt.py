@@ -28,7 +28,7 @@ from ingestors.feeds.witnesses.channel import WatchedChannel
 from ingestors.slots.engine.job_state import JobResult
 from ingestors.slots.engine.log_watermark import LoggedPosition
 from relay.errors import RelayError
-from relay.model.kinds.registry import BOOK, KINDS, LIQUIDATION, QUOTE
+from relay.model.kinds.registry import BOOK, KINDS, QUOTE
 from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import snapshot_wait_notice
@@ -272,16 +272,13 @@ class Attempt:
         key = None if self._own_connections is None else self._own_connections.connection_key(ticker)
         if key is None or key not in known:
             connections = self.market.connections
-            # No id or candle would reveal lost liquidations, so pings must prove their quiet time.
-            alive_ns = max(0, self.feed.passed_ns()) if self._kind is LIQUIDATION else connections.alive_ns(ticker)
+            # A frame without a timestamp may have waited in the network, so pings must prove the quiet time of events.
+            alive_ns = connections.alive_ns(ticker) if self._kind.has_state else max(0, self.feed.passed_ns())
             known[key] = alive_ns, connections.lag_ns(ticker), connections.fault(ticker)
         return known[key]
 
     def _is_silent_for_subscriber(self) -> bool:
-        """Return whether a subscriber would take a silent connection for a quiet market.
-
-        Asking starts a ping about every quiet second, so trades that are only recorded do not ask.
-        """
+        """Return whether a subscriber would take a silent connection for a quiet market."""
         if self._own_connections is None or self._kind.has_state:
             return False
         is_read = self._shared.sink.is_read(self.feed.output.heartbeat_topic)

@@ -25,6 +25,7 @@ def _is_complete(world, kind, time_ns):
         ("liquidation", "stall", "data"),
         ("tick", "pause", "ping"),
         ("tick", "two pauses", "ping"),
+        ("tick", "stall", "ping"),
         ("tick", "pause", "data"),
         ("tick", "stall", "data"),
     ],
