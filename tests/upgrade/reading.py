@@ -12,7 +12,8 @@ import pyarrow.parquet as pq
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.expressions import In
 
-from relay_client import Client
+from relay.model.ranges import Range
+from relay_client import Client, Completeness
 
 TABLES = {
     "tick": "ticks",
@@ -30,12 +31,20 @@ TABLES = {
 SAMPLED_LEVELS = 25
 
 
+def _unclaimed(report: Completeness, end_ns: int) -> list[Range]:
+    """A report's span ends before the rows that an exchange has yet to publish."""
+    ranges = list(report.missing_ranges)
+    if report.span.end_ns < end_ns:
+        ranges.append(Range(report.span.end_ns, end_ns))
+    return ranges
+
+
 def _save_claims(output: Path, markets: dict[str, list[str]], start_ns: int, end_ns: int) -> None:
     asked = {"start": start_ns, "end": end_ns, "unit": "ns", "timeout": 300}
     missing = {}
     with Client() as client:
         for number, (ticker, kinds) in enumerate(markets.items()):
-            ranges = {kind: client.completeness(ticker, kind=kind, **asked).missing_ranges for kind in kinds}
+            ranges = {kind: _unclaimed(client.completeness(ticker, kind=kind, **asked), end_ns) for kind in kinds}
             bars = client.history(ticker, period="1m", fetch=False, **asked)
             ranges["ohlc"] = (*bars.missing, *bars.provisional)
             if "book" in kinds:

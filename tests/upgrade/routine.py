@@ -1,15 +1,19 @@
 """What the operator does: record, upgrade, back up, parse raw messages again, and read the verdicts."""
 
 import json
+import re
 from pathlib import Path
 
-from relay.model.times import format_ns
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.times import format_ns, parse_iso_ns
 from relay.observability.verdict_note import read_note
 from tests.support.processes import wait_until
-from tests.upgrade.markets import MARKETS
+from tests.upgrade.markets import MARKETS, is_perpetual
 from tests.upgrade.stage import Stage, retried, succeeded, wait_for_end
 
 _READING = Path(__file__).with_name("reading.py")
+_WITHOUT_RAW = re.compile(r"expected raw messages for all that is replaced, .*? in (\S+Z) to (\S+Z)")
+_REPLACEMENTS_MAX = 8
 _VERDICTS = """
 import json, sys
 from relay_client import Client
@@ -53,9 +57,21 @@ def fill_from_raw_messages(stage: Stage, ticker: str, start_ns: int) -> None:
 
 def replace_from_raw_messages(stage: Stage, ticker: str, earliest_ns: int) -> None:
     """Replace only some minutes, so that most of the rows that are compared are those of the feeds."""
-    end_ns = stage.now_ns() - 60 * 10**9
-    start_ns = max(earliest_ns, end_ns - 300 * 10**9)
-    stage.relay("import", "--raw", ticker, "--start", format_ns(start_ns), "--end", format_ns(end_ns), "--replace")
+    end_ns = stage.now_ns() - MINUTE_NS
+    start_ns = max(earliest_ns, end_ns - 5 * MINUTE_NS)
+    for _ in range(_REPLACEMENTS_MAX):
+        span = "--start", format_ns(start_ns), "--end", format_ns(end_ns)
+        done = stage.run("relay", "import", "--raw", ticker, *span, "--replace")
+        refused = _WITHOUT_RAW.search(done.stderr)
+        if refused is None:
+            break
+        # Trades that came by REST have no raw messages. The refusal advises to replace the time beside them.
+        first_ns, last_ns = map(parse_iso_ns, refused.groups())
+        if first_ns - start_ns > end_ns - last_ns:
+            end_ns = first_ns - SECOND_NS
+        else:
+            start_ns = last_ns + SECOND_NS
+    succeeded(done)
 
 
 def await_daily_verification(stage: Stage, midnight_ns: int) -> None:
@@ -72,6 +88,13 @@ def await_daily_verification(stage: Stage, midnight_ns: int) -> None:
     assert not [one for one in verdicts if one[2] == "differs"], note
     agreeing = {ticker for ticker, kind, verdict in verdicts if (kind, verdict) == ("tick", "agrees")}
     assert agreeing == set(MARKETS), f"expected the trades of each market to agree, got {verdicts}"
+
+
+def fetch_funding(stage: Stage) -> None:
+    """A recording asks for it only once an hour."""
+    end = format_ns(stage.now_ns() - 10 * MINUTE_NS)
+    for ticker in filter(is_perpetual, MARKETS):
+        stage.relay("data", "fetch", ticker, "--kind", "funding", "--last", "1d", "--end", end)
 
 
 def read_result(stage: Stage, start_ns: int, end_ns: int) -> None:

@@ -58,7 +58,8 @@ class _Run:
         if only.search("daily verification"):
             self._take(Step("daily verification", partial(routine.await_daily_verification, stage, midnight_ns)))
         end_ns = stage.now_ns()
-        pause(_SETTLING_SECONDS)
+        self._take(Step("fetch funding", partial(routine.fetch_funding, stage)))
+        pause(_SETTLING_SECONDS - (stage.now_ns() - end_ns) / SECOND_NS)
         self._take(Step("status at the end", partial(routine.wait_until_healthy, stage)))
         self._take(Step("read the tables", partial(routine.read_result, stage, self._start_ns, end_ns)))
 

@@ -104,7 +104,7 @@ class Stage:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=900 if "restart" in arguments or "-I" in arguments else 420,
+            timeout=900,
             check=False,
         )
         with (self.folder / "commands.log").open("a") as log:

@@ -44,7 +44,9 @@ def compare_derivatives(series: Series, stored: list[dict], truth: Truth, claim:
         if any(row[name] is None for name in _VALUES):
             series.exempt(UNKNOWN)
     _check_single(series, stored)
-    _check_seconds(series, {row["time_ns"] // SECOND_NS for row in stored}, claim, stalls)
+    # Binance's stand-in reads the clock for its timestamp just before the reading that makes a second due.
+    seconds = {(row["time_ns"] + ahead_ns) // SECOND_NS for row in stored for ahead_ns in (0, 10 * MILLISECOND_NS)}
+    _check_seconds(series, seconds, claim, stalls)
 
 
 def _true_values(truth: Truth, time_ns: int) -> dict[str, set]:

@@ -8,7 +8,8 @@ FULL_MINUTES = 45
 """A shorter run has as many faults, which then take most of its time."""
 _REHEARSAL_SHARE = 0.1
 _REFETCHED_SHARE = 0.99
-_BARS_SHARE = 0.9
+_FETCHED_SHARE = 0.5
+"""A recording fetches the newest of these rows every 15 minutes, and an exchange takes minutes to publish them."""
 _OTHER_SHARE = 0.7
 _LATE_KINDS = ("funding", "openinterest", "mark", "index")
 
@@ -26,4 +27,4 @@ def _least_share(series: Series, minutes: int) -> float:
         return _REFETCHED_SHARE
     if minutes < FULL_MINUTES:
         return 0 if series.kind in _LATE_KINDS else _REHEARSAL_SHARE
-    return _BARS_SHARE if series.kind == "ohlc" else _OTHER_SHARE
+    return _FETCHED_SHARE if series.kind in (*_LATE_KINDS, "ohlc") else _OTHER_SHARE
