@@ -29,11 +29,13 @@ PAGES = (
     "docs/engines.md",
     "docs/spark.md",
     "docs/backtests.md",
-    "docs/across.md",
 )
 """In this order, because a page may count on what an earlier one has fetched, or has not."""
 
-_OF_OTHER_DATA = ("docs/verify.md", "docs/across.md", "docs/spark.md")
+LAST_PAGE = "docs/across.md"
+"""It back-fills a month of sixty markets, behind which the fetches of other steps would wait."""
+
+_OF_OTHER_DATA = ("docs/verify.md", LAST_PAGE, "docs/spark.md")
 """They show the output of other recordings, so only their exit codes count."""
 _ONE_PROGRAM = ("docs/tables.md", "docs/engines.md", "docs/spark.md")
 """Their blocks use the names of earlier ones."""
@@ -77,7 +79,7 @@ def _steps(stage: Stage, page: str, folder: Path):
             shown = next_code if is_compared and next_language == "text" else ""
             step = partial(_run_program, stage, folder, code, shown)
             # That guide tells its reader to wait until the new recordings have rows.
-            yield partial(retried, step, _RECOVERY_SECONDS) if page == "docs/across.md" else step
+            yield partial(retried, step, _RECOVERY_SECONDS) if page == LAST_PAGE else step
     if program:
         yield partial(_run_program, stage, folder, "\n".join(program), "")
 

@@ -8,7 +8,7 @@ from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.times import format_ns, parse_iso_ns
 from relay.observability.verdict_note import read_note
 from tests.support.processes import wait_until
-from tests.upgrade.markets import MARKETS, is_perpetual
+from tests.upgrade.markets import MARKETS, exchange_of, is_perpetual
 from tests.upgrade.stage import Stage, retried, succeeded, wait_for_end
 
 _READING = Path(__file__).with_name("reading.py")
@@ -86,8 +86,11 @@ def await_daily_verification(stage: Stage, midnight_ns: int) -> None:
     succeeded(done)
     verdicts = json.loads(done.stdout)
     assert not [one for one in verdicts if one[2] == "differs"], note
-    agreeing = {ticker for ticker, kind, verdict in verdicts if (kind, verdict) == ("tick", "agrees")}
-    assert agreeing == set(MARKETS), f"expected the trades of each market to agree, got {verdicts}"
+    of_trades = {ticker: verdict for ticker, kind, verdict in verdicts if kind == "tick"}
+    for ticker in MARKETS:
+        # Bybit's holes stay, and the minutes around them cannot be checked.
+        allowed = ("agrees", "unchecked") if exchange_of(ticker) == "BYBIT" else ("agrees",)
+        assert of_trades.get(ticker) in allowed, f"expected the trades of {ticker} to agree, got {verdicts}"
 
 
 def fetch_funding(stage: Stage) -> None:

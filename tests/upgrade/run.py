@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from relay.model.periods import DAY_SECONDS, SECOND_NS
-from tests.upgrade import routine
+from tests.upgrade import guides, routine
 from tests.upgrade.journal import Journal
 from tests.upgrade.schedule import MIDNIGHT_AT, UPGRADE_AT, Step, plan
 from tests.upgrade.stage import Stage, pause
@@ -59,6 +59,8 @@ class _Run:
             self._take(Step("daily verification", partial(routine.await_daily_verification, stage, midnight_ns)))
         end_ns = stage.now_ns()
         self._take(Step("fetch funding", partial(routine.fetch_funding, stage)))
+        if only.search(f"guide {guides.LAST_PAGE}"):
+            self._take(Step(f"guide {guides.LAST_PAGE}", partial(guides.follow, stage, guides.LAST_PAGE)))
         pause(_SETTLING_SECONDS - (stage.now_ns() - end_ns) / SECOND_NS)
         self._take(Step("status at the end", partial(routine.wait_until_healthy, stage)))
         self._take(Step("read the tables", partial(routine.read_result, stage, self._start_ns, end_ns)))
