@@ -67,6 +67,8 @@ def _steps(stage: Stage, page: str, folder: Path):
     for (language, code), (next_language, next_code) in zip(blocks, [*blocks[1:], ("", "")], strict=True):
         if language == "csv":
             (folder / "bars.csv").write_text(code)
+        elif language == "text":
+            continue
         elif language != "python":
             for line, shown in _commands(code):
                 step = partial(_run_command, stage, folder, line, shown if is_compared else "")
