@@ -272,8 +272,10 @@ class Attempt:
         key = None if self._own_connections is None else self._own_connections.connection_key(ticker)
         if key is None or key not in known:
             connections = self.market.connections
-            # A frame without a timestamp may have waited in the network, so pings must prove the quiet time of events.
-            alive_ns = connections.alive_ns(ticker) if self._kind.has_state else max(0, self.feed.passed_ns())
+            alive_ns = connections.alive_ns(ticker)
+            if not self._kind.has_state:
+                # A frame without a timestamp may have waited in the network, so pings must prove the quiet time too.
+                alive_ns = max(0, min(alive_ns, self.feed.passed_ns()))
             known[key] = alive_ns, connections.lag_ns(ticker), connections.fault(ticker)
         return known[key]
 

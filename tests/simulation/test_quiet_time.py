@@ -3,6 +3,7 @@
 import pytest
 
 from relay.protocol.topics import feed_name
+from tests.simulation.exchange import Socket, _wall_ns
 from tests.simulation.parts import store_markets
 from tests.simulation.scheduler import DAY, MS, SECOND
 from tests.simulation.world import World
@@ -26,11 +27,17 @@ def _is_complete(world, kind, time_ns):
         ("tick", "pause", "ping"),
         ("tick", "two pauses", "ping"),
         ("tick", "stall", "ping"),
+        ("tick", "pause without pongs", "ping"),
+        ("liquidation", "pause without pongs", "ping"),
         ("tick", "pause", "data"),
         ("tick", "stall", "data"),
     ],
 )
-def test_the_time_after_a_cut_is_missing_although_an_earlier_frame_is_read_later(seed, kind, delay, last_frame):
+def test_the_time_after_a_cut_is_missing_although_an_earlier_frame_is_read_later(
+    seed, kind, delay, last_frame, monkeypatch
+):
+    if delay == "pause without pongs":
+        monkeypatch.setattr(Socket, "_on_pong", lambda self, _: self._call_owner("socket_alive", _wall_ns()))
     world = World(seed, pace=DAY // SECOND)
     del world.ingestors[1:]
     exchange = world.exchanges["BYBIT"]
