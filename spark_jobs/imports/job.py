@@ -21,13 +21,14 @@ from relay.model.ranges import Range, subtract_all, union
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
-from relay.tables.reader import open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import OHLC_TABLE
 from relay.tables.store.bulk import BulkWriter, SeriesView
 from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
 from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_continuation, merge_overlapping_extents
 from relay.tables.store.pending import ADDED, REPLACED, UNCHANGED, PendingWrite
 from relay.tables.store.write import Policy
+from relay.tables.verify.marks import lost_ranges
 from spark_jobs.imports.intake import ImportStager, StagedSeries
 from spark_jobs.imports.namesakes import name_files
 from spark_jobs.imports.plausibility import check_plausible
@@ -233,6 +234,16 @@ class _SeriesImport:
                 return tuple(lake.coverage(ticker, self.report.period_seconds, within=hull))
             return tuple(lake.proved_of([FeedRange(ticker, kind.name, hull)])[0])
 
+    def _leave_losses_unproved(self, reader: LocalTableReader) -> None:
+        """Let no capture or export of trades outweigh the mark of a loss, since it may be of the same recording."""
+        if self.report.files[0].kind != "trades" or self._request.complete:
+            return
+        for file in self.report.files:
+            if file.proved:
+                within = Range(file.proved[0].start_ns, file.proved[-1].end_ns)
+                lost = lost_ranges(reader.read_spans(TICK, self.report.ticker, within=within))
+                file.proved = subtract_all(file.proved, lost)
+
     def _try_commit(self, writer: BulkWriter, tables: TableSettings) -> bool:
         if self._view is None:
             return True
@@ -244,8 +255,9 @@ class _SeriesImport:
                     file.own_name = ""
         # Set coverage and spans in the driver, because they depend on all chunks of a file.
         self._pending.covered = report.covered
-        self._pending.spans = import_spans(report, self._kind, self._results, is_complete=self._request.complete)
         with closing(open_tables(tables)) as reader:
+            self._leave_losses_unproved(reader)
+            self._pending.spans = import_spans(report, self._kind, self._results, is_complete=self._request.complete)
             return commit_bulk(
                 writer,
                 reader,

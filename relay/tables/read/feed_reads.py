@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 
 import pyarrow as pa
 
-from relay.model.evidence import Run, Span, unrefuted_spans
+from relay.model.evidence import LOSS_NUMBER, Run, Span, unrefuted_spans
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
-from relay.model.ranges import Range, subtract
+from relay.model.ranges import Range, intersect, subtract, subtract_all, union
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import read_cached
@@ -113,6 +113,16 @@ class FeedReads:
         """See :func:`relay.tables.read.missing.missing`."""
         spans = self.unrefuted_spans(kind, ticker, within=within)
         return missing(kind, read_evidence(self.snapshot(kind), kind, ticker, within, spans), within)
+
+    def missing_by_marks(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """Return the time that is marked as lost, and that the stored rows would prove without those marks."""
+        spans = self.unrefuted_spans(kind, ticker, within=within)
+        lost = intersect(within, union(Range(one.start_ns, one.end_ns) for one in spans if one.last == LOSS_NUMBER))
+        if not lost:
+            return []
+        others = [one for one in spans if one.last != LOSS_NUMBER]
+        evidence = read_evidence(self.snapshot(kind), kind, ticker, within, others)
+        return subtract_all(lost, missing(kind, evidence, within))
 
     def unrefuted_spans(self, kind: Kind, ticker: str, *, within: Range) -> list[Span]:
         """Return the spans that touch a range and that no gap refutes."""

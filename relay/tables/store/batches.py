@@ -151,7 +151,9 @@ class CopyBatch:
         on_disagreement: is called with the count, first time and description of rows on which the two sides differ.
         deleted: the deleted time in and near that range.
         refuted: the time in which a check or the feed has found the stored rows incomplete or late. It stays missing
-            unless the source adds a row to it.
+            unless the source adds a row among those stored rows.
+        refuted_rows: the part of that time whose rows are still stored. A row that is added elsewhere may be one of
+            the same recording, which was removed, and so shows nothing.
     """
 
     table: SeriesView
@@ -164,6 +166,7 @@ class CopyBatch:
     on_disagreement: Callable[[int, int, str], None]
     deleted: Sequence[Range] = ()
     refuted: Sequence[Range] = ()
+    refuted_rows: Sequence[Range] = ()
 
     @property
     def shared(self) -> list[Range]:

@@ -10,7 +10,7 @@ import uuid
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -27,7 +27,7 @@ from relay.model.evidence import SpanSource
 from relay.model.kinds.matching import matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range
+from relay.model.ranges import Range, union
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import BARS
 from relay.protocol.v1.book_pb2 import BookUpdate
@@ -46,7 +46,9 @@ from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import COVERAGE_TABLE, GAPS_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY
+from relay.tables.upkeep.lost_marks import possible_losses
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
+from relay.tables.verify.marks import Finding, marks_of
 from relay.tables.verify.stored import withdraw_verdicts
 
 __all__ = ["DamagedFile", "DamagedFiles", "LostRows"]
@@ -72,12 +74,14 @@ class DamagedFile:
 
     Attributes:
         series: what it held; empty if its manifest has no summary of it.
+        losses: of a file of spans, the time that it may have marked as lost. All of that time becomes missing.
     """
 
     table: str
     file: DataFile
     verdict: FileVerdict
     series: Sequence[LostRows]
+    losses: Sequence[Finding] = ()
 
     @property
     def absent_folder(self) -> Path | None:
@@ -114,7 +118,7 @@ class DamagedFiles(TableRewriter):
                 f"expected a data file of the tables, but none is named {min(unknown)}; it may have been replaced or "
                 "set aside already. Without a name, all files are checked"
             )
-        return self._files_still_in_table(found)
+        return [self._with_losses(one) for one in self._files_still_in_table(found)]
 
     def set_aside(self, damaged: Sequence[DamagedFile]) -> list[str]:
         """Remove the files from their tables; return where each is kept. A lost file gets an empty placeholder.
@@ -130,20 +134,30 @@ class DamagedFiles(TableRewriter):
                     )
             kept = [_copy_aside(self._table(one.table), one.file) for one in damaged]
             cuts = _LostTimeRanges(damaged, {one.table: self._table(one.table) for one in damaged})
-        withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), partial(cuts.ranges_for_series, period=0))
-        # Drop damaged files of spans and coverage first, because the next step reads those tables.
+        # Drop damaged files of spans and coverage first, because the next steps read those tables.
         self._remove_from_tables([one for one in damaged if one.table in EVIDENCE_TABLES])
+        withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), cuts.ranges_to_verify_again)
         self._remove(cuts.removals())
         self._remove_from_tables([one for one in damaged if one.table not in EVIDENCE_TABLES])
         # Repeat, because a fetch may have found its rows in the files meanwhile, and recorded them as complete again.
         self._remove(cuts.removals())
         return kept
 
+    def _with_losses(self, damaged: DamagedFile) -> DamagedFile:
+        if damaged.table != SPANS_TABLE:
+            return damaged
+        with storage_errors("reading the summaries of the stored rows"):
+            return replace(damaged, losses=list(possible_losses(damaged.file, self._table)))
+
     def _remove_from_tables(self, damaged: Sequence[DamagedFile]) -> None:
         for name in dict.fromkeys(one.table for one in damaged):
             old = [one.file for one in damaged if one.table == name]
+            losses = [loss for one in damaged if one.table == name for loss in one.losses]
             with storage_errors(f"writing to market.{name}"):
-                new = _loss_markers(self._table(name), old) if name == BOOK.storage.table else []
+                table = self._table(name)
+                new = _loss_markers(table, old) if name == BOOK.storage.table else []
+                if losses:
+                    new = write_files(table.metadata, marks_of(losses), table.io)
             if not self._commit(name, old=old, new=new, properties={BULK_WRITE_PROPERTY: uuid.uuid4().hex}):
                 raise RetryableError(f"another process has taken one of these files out of market.{name}; try again")
 
@@ -171,6 +185,13 @@ class _LostTimeRanges:
             one for one in damaged if not one.series and one.table in (OHLC_TABLE, *SERIES_TABLES)
         ]
         self._gaps = [one for one in damaged if one.table == GAPS_TABLE]
+        self._losses = defaultdict[tuple[str, str], list[Range]](list)
+        for loss in (loss for one in damaged for loss in one.losses):
+            self._losses[loss.ticker, loss.kind] += loss.lost
+
+    def ranges_to_verify_again(self, ticker: str, kind: str) -> list[Range]:
+        """Include the possible losses, because candles that agree make those of trades complete again."""
+        return union([*self.ranges_for_series(ticker, kind, 0), *self._losses.get((ticker, kind), ())])
 
     def removals(self) -> dict[str, Removal]:
         if not (self._summarized_ranges or self._unsummarized_files or self._gaps):

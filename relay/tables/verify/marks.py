@@ -32,7 +32,7 @@ from relay.tables.rows.imported import without_simulated
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import SPANS_COLUMNS, SPANS_TABLE
 
-__all__ = ["Finding", "has_marks", "loss_marks", "lost_ranges", "store_findings", "withdraw_marks"]
+__all__ = ["Finding", "has_marks", "loss_marks", "lost_ranges", "marks_of", "store_findings", "withdraw_marks"]
 
 _Series = tuple[str, str]
 _ORIGINS = {CHECKED_NUMBER: "checked", LOSS_NUMBER: "lost"}
@@ -87,6 +87,14 @@ def store_findings(catalog: Catalog, findings: Sequence[Finding]) -> None:
             marks[series] = marks.get(series, _Marks()).after(own)
 
     _change_marks(catalog, min(starts), change)
+
+
+def marks_of(findings: Sequence[Finding]) -> pa.Table:
+    """Return the rows that mark the losses of some findings, for a caller that commits them with another change."""
+    lost = defaultdict[_Series, list[Range]](list)
+    for one in findings:
+        lost[one.ticker, one.kind] += one.lost
+    return spans_table(_rows_of_marks({series: _Marks(lost=union(own)) for series, own in lost.items()}))
 
 
 def withdraw_marks(

@@ -79,7 +79,10 @@ def fill_from_files(
                     f"nothing proves that the files lack no {report.files[0].noun}, so that time stays missing; "
                     "if each has all from its first to its last, pass --complete"
                 )
-        with closing(_Filler(tables, is_dry_run=is_dry_run, holes=holes, is_own=request.is_own)) as filler:
+        # Captures and exports say themselves where they are complete. A download needs ids or the user's word.
+        is_recording = not request.complete and any(file.proved for one in outcome.reports for file in one.files)
+        filler = _Filler(tables, is_dry_run=is_dry_run, holes=holes, is_own=request.is_own, is_recording=is_recording)
+        with closing(filler):
             reports = filler.fill(scratch, "*")
             return FillOutcome(reports, [*warnings, *filler.warnings], is_dry_run)
 
@@ -98,7 +101,7 @@ def fill_from_backups(
     for backup in backups:
         _check_backup(backup, tables)
     reports: list[FillReport] = []
-    with closing(_Filler(tables, is_dry_run=is_dry_run)) as filler:
+    with closing(_Filler(tables, is_dry_run=is_dry_run, is_recording=True)) as filler:
         for backup in backups:
             with _scratch_folder() as folder:
                 source = mirror_tables(backup / "lake", folder)
@@ -109,17 +112,23 @@ def fill_from_backups(
 
 
 class _Filler:
-    """Fills series and commits each separately, so an interrupted fill can be repeated."""
+    """Fills series and commits each separately, so an interrupted fill can be repeated.
+
+    Args:
+        is_recording: the source was recorded from a feed, and so may have the same losses as the tables.
+    """
 
     def __init__(
         self,
         tables: TableSettings,
         *,
         is_dry_run: bool,
+        is_recording: bool,
         holes: Mapping[str, Sequence[Range]] | None = None,
         is_own: bool = False,
     ) -> None:
         self._is_own = is_own
+        self._is_recording = is_recording or is_own
         self._settings = tables
         self._writer = BulkWriter(tables)
         self._tables = open_tables(tables)
@@ -145,6 +154,8 @@ class _Filler:
         if offered.kind == QUOTE.name and self._is_own:
             lost = self._mark_lost_quotes(source, offered)
             offered = replace(offered, covered=tuple(subtract_all(offered.covered, lost)))
+        if not (offered.period_seconds or self._is_dry_run):
+            self._copy_losses(source, offered)
         for _ in range(COMMIT_TRIES):
             batch, report = self._plan(source, offered, name)
             try:
@@ -157,6 +168,19 @@ class _Filler:
         raise RetryableError(
             f"the platform keeps writing the missing time of {offered.ticker} {offered.kind}; run the fill again later"
         )
+
+    def _copy_losses(self, source: LocalTableReader, offered: StoredSeries) -> None:
+        """Mark the missing time that the source has marked as lost, because its rows would prove that time here.
+
+        The marks go before the rows, so that no interruption leaves that time complete.
+        """
+        kind = KINDS[offered.kind]
+        ticker = offered.ticker
+        within = _known_range(offered)
+        lost = subtract_all(source.missing_by_marks(kind, ticker, within=within), offered.covered)
+        if lost and (lost := common(lost, self._tables.missing(kind, ticker, within=within))):
+            with closing(VerdictWriter(self._settings)) as verdicts:
+                verdicts.store_findings([Finding(ticker, kind.name, lost=lost)])
 
     def _mark_lost_quotes(self, source: LocalTableReader, offered: StoredSeries) -> list[Range]:
         """Mark and return the missing time in which the stored book shows that the offered quotes are lost or late.
@@ -179,10 +203,10 @@ class _Filler:
         """Find the missing time of a series at the table's current version."""
         ticker = offered.ticker
         period = offered.period_seconds
-        known = union([offered.span, *offered.covered])
-        within = Range(known[0].start_ns, known[-1].end_ns)
+        within = _known_range(offered)
         asked: SeriesRange | FeedRange
         refuted: Sequence[Range] = ()
+        refuted_rows: Sequence[Range] = ()
         # Pin the table version before reading what is complete, so that the commit detects any write after that read.
         if period:
             view = self._writer.view(OHLC_TABLE, ticker, period)
@@ -192,10 +216,12 @@ class _Filler:
             view = self._writer.view(KINDS[offered.kind].storage.table, ticker)
             asked = FeedRange(ticker, offered.kind, within)
             [proved] = self._tables.proved_of([asked])
-            # Raw messages, and a backup from before a check, have the fault that the check has found. A file of trades
-            # from elsewhere can show that the check was wrong.
-            if name or self._is_own or KINDS[offered.kind].has_state:
-                refuted = lost_ranges(self._tables.read_spans(KINDS[offered.kind], ticker, within=within))
+            # A copy of the recording has the fault that a check has found. A download of trades can show that the check
+            # was wrong.
+            kind = KINDS[offered.kind]
+            if self._is_recording or kind.has_state:
+                refuted = lost_ranges(self._tables.read_spans(kind, ticker, within=within))
+                refuted_rows = self._tables.missing_by_marks(kind, ticker, within=within)
             if self._is_own:
                 offered = replace(offered, covered=tuple(subtract_all(offered.covered, refuted)))
         # The last trade of a source with coarse times may have happened after its range.
@@ -209,12 +235,18 @@ class _Filler:
         elif not period and not KINDS[offered.kind].no_feed:
             newest_ns = max([time.time_ns() - _IN_TRANSIT_NS, *(one.end_ns for one in proved)])
             missing = intersect(Range(0, newest_ns), missing)
-        batch = CopyBatch(view, source, offered, name, within, proved, missing, report.disagree, deleted, refuted)
-        return batch, report
+        batch = CopyBatch(view, source, offered, name, within, proved, missing, report.disagree, deleted)
+        return replace(batch, refuted=refuted, refuted_rows=refuted_rows), report
 
     def _commit(self, batch: CopyBatch, pending: PendingWrite) -> bool:
         read = _conflict_ranges(batch.missing)
         return commit_bulk(self._writer, self._tables, batch.table, pending, read=read, now_ns=time.time_ns())
+
+
+def _known_range(offered: StoredSeries) -> Range:
+    """Return the range in which a source has rows or evidence."""
+    known = union([offered.span, *offered.covered])
+    return Range(known[0].start_ns, known[-1].end_ns)
 
 
 def _conflict_ranges(missing: Sequence[Range]) -> Sequence[Range]:

@@ -24,6 +24,7 @@ from relay.errors import AccessError, PeerError, SettingsError, StorageError
 from relay.model.assets import checked_asset, is_asset_name
 from relay.model.kinds.registry import KINDS, kind_name, kind_word
 from relay.model.periods import parse_period
+from relay.model.ranges import describe
 from relay.model.sources import check_source, file_of
 from relay.model.tickers import check_ticker_pattern, typed_ticker, upper_case
 from relay.model.time_arguments import parse_bounds_ns
@@ -218,7 +219,11 @@ def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *,
 
 def _damage_lines(one: DamagedFile) -> str:
     series = [_format_series_line(rows) for rows in one.series] or [f"{one.verdict.rows:,} rows of market.{one.table}"]
-    return "\n  ".join([f"{redact(one.verdict.location)}: {one.verdict.problem}", *series])
+    losses = [
+        f"{loss.ticker} {loss.kind}: the file may have marked a loss, so all of {describe(loss.lost)} becomes missing"
+        for loss in one.losses
+    ]
+    return "\n  ".join([f"{redact(one.verdict.location)}: {one.verdict.problem}", *series, *losses])
 
 
 def finish_deletions(settings: TableSettings) -> None:

@@ -101,13 +101,14 @@ class RowFill:
         return self._renumber_taken_rows(offered, holes, is_taken)
 
     def _compare_with_refuted_time(self, taken_ns: Any, stored: pa.Table) -> None:
-        """Count a refuted range as mended once it gets a row, unless stored rows in it may have wrong times.
+        """Count a refuted range as mended once it gets a row that the recording lacked, unless its times may be wrong.
 
         States without an exchange time keep their late time of receipt, whatever the source has.
         """
         if not self._batch.refuted:
             return
-        self._unmended = self._unmended[~_contain_any(self._unmended, taken_ns)]
+        new_ns = taken_ns[range_indices(self._batch.refuted_rows, taken_ns) >= 0]
+        self._unmended = self._unmended[~_contain_any(self._unmended, new_ns)]
         if self._kind.has_state:
             refuted = RangeArray.of(self._batch.refuted)
             undated_ns = stored["time_ns"].to_numpy()[is_undated(stored)]

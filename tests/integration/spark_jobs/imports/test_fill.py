@@ -411,6 +411,19 @@ def test_a_backup_from_before_a_check_does_not_fill_trades_that_their_candle_has
     assert ours.missing() == {(BYBIT, "tick"): [lost]}
 
 
+RECEIVED_STEPS = [*range(15), *range(25, 40)]
+LOST = Range(at(14) + 1, at(25))
+
+
+def one_run(kind, steps):
+    """Return the rows of a feed that has not noticed a loss."""
+    if kind is QUOTE:
+        return recorded_quotes(steps, is_dated=True)
+    kept = local_trades([range(40)]).filter(pc.field("time_ns").isin([at(step) for step in steps]))
+    numbers = pa.array(range(at(0) // 1_000, at(0) // 1_000 + len(kept)))
+    return kept.set_column(kept.schema.get_field_index("trade_number"), kept.field("trade_number"), numbers)
+
+
 def mark_as_lost(installation, kind, lost, witness):
     if witness == "check":
         store_findings(open_catalog(installation.settings), [Finding(BYBIT, kind.name, lost=[lost])])
@@ -424,17 +437,9 @@ def mark_as_lost(installation, kind, lost, witness):
 @pytest.mark.parametrize("witness", ["check", "book"])
 @pytest.mark.parametrize("kind", [QUOTE, TICK])
 def test_lost_time_is_missing_again_when_the_rows_that_filled_it_are_removed(ours, theirs, kind, witness, removal):
-    def rows(steps):
-        if kind is QUOTE:
-            return recorded_quotes(steps, is_dated=True)
-        kept = local_trades([range(40)]).filter(pc.field("time_ns").isin([at(step) for step in steps]))
-        numbers = pa.array(range(at(0) // 1_000, at(0) // 1_000 + len(kept)))
-        return kept.set_column(kept.schema.get_field_index("trade_number"), kept.field("trade_number"), numbers)
-
-    lost = Range(at(14) + 1, at(25))
-    ours.store(kind, rows([*range(15), *range(25, 40)]))
-    theirs.store(kind, rows(range(40)))
-    mark_as_lost(ours, kind, lost, witness)
+    ours.store(kind, one_run(kind, RECEIVED_STEPS))
+    theirs.store(kind, one_run(kind, range(40)))
+    mark_as_lost(ours, kind, LOST, witness)
     recorded = set(stored_paths(ours.settings, kind.storage.table))
     ours.fill(theirs.data)
     assert ours.missing() == {}
@@ -446,8 +451,61 @@ def test_lost_time_is_missing_again_when_the_rows_that_filled_it_are_removed(our
         flip(filled)
         ours.run(set_aside, "--yes")
 
-    assert len(ours.rows(kind, BYBIT)) == len(rows([*range(15), *range(25, 40)]))
+    assert len(ours.rows(kind, BYBIT)) == len(one_run(kind, RECEIVED_STEPS))
     assert subtract_all([Range(at(15), at(24) + 1)], ours.missing()[BYBIT, kind.name]) == []
+
+
+@pytest.mark.parametrize("witness", ["check", "book"])
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_a_loss_of_the_source_stays_missing_until_another_source_has_its_rows(ours, theirs, tmp_path, kind, witness):
+    theirs.store(kind, one_run(kind, RECEIVED_STEPS))
+    mark_as_lost(theirs, kind, LOST, witness)
+    ours.fill(theirs.data)
+    assert len(ours.rows(kind, BYBIT)) == len(one_run(kind, RECEIVED_STEPS))
+    assert ours.missing() == {(BYBIT, kind.name): [LOST]}
+
+    third = Installation(tmp_path / "third")
+    third.store(kind, one_run(kind, range(40)))
+    ours.fill(third.data)
+    assert ours.missing() == {}
+
+
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_a_backup_from_before_a_check_brings_damaged_rows_back_with_their_loss(ours, theirs, kind):
+    lost = Range(at(10), at(30))
+    for one in (ours, theirs):
+        one.store(kind, one_run(kind, RECEIVED_STEPS))
+    mark_as_lost(ours, kind, lost, "check")
+    flip(*stored_paths(ours.settings, kind.storage.table))
+    ours.run(set_aside, "--yes")
+
+    ours.fill(theirs.data)
+
+    assert len(ours.rows(kind, BYBIT)) == len(one_run(kind, RECEIVED_STEPS))
+    assert ours.missing() == {(BYBIT, kind.name): [lost]}
+
+
+@pytest.mark.parametrize("witness", ["check", "book"])
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_a_loss_stays_missing_when_the_file_with_its_mark_is_set_aside(ours, kind, witness):
+    for one in (QUOTE, TICK):
+        ours.store(one, one_run(one, RECEIVED_STEPS))
+    mark_as_lost(ours, kind, LOST, witness)
+    flip(*stored_paths(ours.settings, SPANS_TABLE))
+
+    shown = ours.run(set_aside, "--yes")
+
+    assert f"{BYBIT} {kind.name}: the file may have marked a loss" in shown
+    assert ours.missing() == {(BYBIT, kind.name): [LOST]}
+
+
+def test_a_damaged_file_of_checked_time_makes_nothing_missing(ours):
+    ours.store(QUOTE, one_run(QUOTE, range(40)))
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "quote", agreeing=[Range(at(1), at(39))])])
+    flip(*stored_paths(ours.settings, SPANS_TABLE))
+    ours.run(set_aside, "--yes")
+    assert stored_paths(ours.settings, SPANS_TABLE) == []
+    assert ours.missing() == {}
 
 
 def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):

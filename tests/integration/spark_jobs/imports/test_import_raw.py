@@ -443,6 +443,21 @@ async def test_a_later_check_makes_trades_from_raw_messages_missing(tmp_path, ou
     assert missing(ours, inner, TICK) == [lost]
 
 
+@pytest.mark.parametrize("options", [(), ("--fill",), ("--replace",)], ids=["plain", "fill", "replace"])
+@in_loop
+async def test_a_capture_of_the_same_recording_does_not_make_lost_trades_complete(tmp_path, ours, options):
+    ticker, rows = await sixty_trades_without_ids(tmp_path)
+    ours.store(TICK, table(TICK, ticker, rows))
+    lost = Range(rows[20]["time_ns"], rows[40]["time_ns"])
+    store_findings(open_catalog(ours.settings), [Finding(ticker, TICK.name, lost=[lost])])
+    times = "--start", format_ns(rows[2]["time_ns"]), "--end", format_ns(rows[-3]["time_ns"])
+    ours.run(command, "--raw", ticker, *times, "--raw-folder", tmp_path / "raw", "--output", tmp_path / "report.gz")
+
+    ours.run(command, tmp_path / "report.gz", *options)
+
+    assert missing(ours, Range(rows[10]["time_ns"], rows[50]["time_ns"]), TICK) == [lost]
+
+
 @in_loop
 async def test_deleted_trades_come_back_from_raw_messages_with_their_losses(tmp_path, ours):
     ticker, rows = await sixty_trades_without_ids(tmp_path)
