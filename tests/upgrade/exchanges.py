@@ -11,31 +11,27 @@ from ingestors.simulation.server import SimulatedExchange
 from tests.upgrade.markets import MODEL, SEED
 
 _STALL_NS = 300_000_000
-
-
-class StallNotingClock:
-    """The exchanges read it every 10 ms. It notes each time in which they got no CPU, and so sent nothing."""
-
-    def __init__(self, stalls: Path) -> None:
-        self._stalls = stalls
-        self._read_ns = time.time_ns()
-        stalls.touch()
-
-    def __call__(self) -> int:
-        now_ns = time.time_ns()
-        if now_ns - self._read_ns > _STALL_NS:
-            with self._stalls.open("a") as file:
-                file.write(f"{self._read_ns} {now_ns}\n")
-        self._read_ns = now_ns
-        return now_ns
+_TURN_SECONDS = 0.02
 
 
 async def _serve(port: int, stalls: Path, parent_pid: int) -> None:
-    async with SimulatedExchange(seed=SEED, model=MODEL, port=port, clock=StallNotingClock(stalls)):
+    """Note each long turn of the event loop. The sockets send nothing in it, although requests may be answered."""
+    async with SimulatedExchange(seed=SEED, model=MODEL, port=port):
+        turned_ns = time.time_ns()
         while os.getppid() == parent_pid:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(asyncio.Event().wait(), 1)
+                await asyncio.wait_for(asyncio.Event().wait(), _TURN_SECONDS)
+            now_ns = time.time_ns()
+            if now_ns - turned_ns > _STALL_NS:
+                _note(stalls, f"{turned_ns} {now_ns}\n")
+            turned_ns = now_ns
+
+
+def _note(path: Path, text: str) -> None:
+    with path.open("a") as file:
+        file.write(text)
 
 
 if __name__ == "__main__":
+    Path(sys.argv[2]).touch()
     asyncio.run(_serve(int(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3])))
