@@ -31,7 +31,8 @@ class Claim:
     @property
     def share(self) -> float:
         """The complete share of the span."""
-        span = self.span
+        return 1 - self.missing_ns(self.span) / (self.span.end_ns - self.span.start_ns)
+
+    def missing_ns(self, within: Range) -> int:
         holes = zip(self._starts, self._ends, strict=True)
-        missing_ns = sum(max(0, min(end, span.end_ns) - max(start, span.start_ns)) for start, end in holes)
-        return 1 - missing_ns / (span.end_ns - span.start_ns)
+        return sum(max(0, min(end, within.end_ns) - max(start, within.start_ns)) for start, end in holes)

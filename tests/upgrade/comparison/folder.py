@@ -28,7 +28,7 @@ def compare_folder(folder: Path, say: Callable[[str], None]) -> Findings:
     stalls = Claim(span, (map(int, line.split()) for line in (folder / "stalls.txt").read_text().splitlines()))
     comparisons = {
         "tick": trades.compare_trades,
-        "quote": quotes.compare_quotes,
+        "quote": partial(quotes.compare_quotes, stalls=stalls),
         "book": books.compare_updates,
         "sample": books.compare_samples,
         "ohlc": bars.compare_bars,

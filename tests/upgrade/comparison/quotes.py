@@ -2,6 +2,7 @@
 
 from ingestors.simulation.books.model import STEP_NS
 from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from tests.upgrade.comparison.claim import Claim
 from tests.upgrade.comparison.findings import Series
 from tests.upgrade.comparison.truth import TrueQuote, Truth
@@ -10,6 +11,7 @@ from tests.upgrade.markets import is_perpetual
 RESTATED = "a connection begins with the present quote, which is then stored again (docs/books.md, Limits)"
 DELAYED = "a quote with a time of receipt came 0.5 to 3 s late, unmarked (docs/guarantees.md)"
 BEFORE_HOLE = "a quote with a time of receipt was on its way within 0.5 s before missing time (docs/guarantees.md)"
+HELD_BACK = "a quote came over 3 s late only because the stalled exchange held it back (docs/guarantees.md)"
 _MARGIN_NS = SECOND_NS // 2
 _DELAY_NS_MAX = 3 * SECOND_NS + STEP_NS
 """A connection's first quote may be one step old when it is sent."""
@@ -18,7 +20,9 @@ _SEQUENCE_STEP = 4
 _VALUES = ("bid_price", "bid_amount", "ask_price", "ask_amount")
 
 
-def compare_quotes(series: Series, stored: list[dict], truth: Truth, claim: Claim) -> None:
+def compare_quotes(
+    series: Series, stored: list[dict], truth: Truth, claim: Claim, *, stalls: Claim | None = None
+) -> None:
     has_receipt_times = truth.exchange in ("BINANCE", "KRAKEN") and not is_perpetual(truth.ticker)
     numbers = {row["number"] for row in stored}
     seen: set[int] = set()
@@ -36,7 +40,7 @@ def compare_quotes(series: Series, stored: list[dict], truth: Truth, claim: Clai
             series.differ("out of order", row["time_ns"], row)
         seen.add(true.time_ns)
         latest_ns = max(latest_ns, true.time_ns)
-        _check_time(series, row, true, has_receipt_times=has_receipt_times)
+        _check_time(series, row, true, stalls, has_receipt_times=has_receipt_times)
     if len(numbers) < len(stored):
         series.differ("doubled", claim.span.start_ns, f"{len(stored) - len(numbers)} numbers are stored twice")
     for true in truth.quotes(claim.span):
@@ -77,9 +81,12 @@ def _by_content(values: tuple, time_ns: int, truth: Truth, seen: set[int]) -> Tr
     return next((true for true in earlier if true.values == values), None)
 
 
-def _check_time(series: Series, row: dict, true: TrueQuote, *, has_receipt_times: bool) -> None:
+def _check_time(series: Series, row: dict, true: TrueQuote, stalls: Claim | None, *, has_receipt_times: bool) -> None:
     delay_ns = row["time_ns"] - true.time_ns
-    if not 0 <= delay_ns <= (_DELAY_NS_MAX if has_receipt_times else 0):
+    is_late = has_receipt_times and delay_ns > _DELAY_NS_MAX
+    if is_late and stalls and delay_ns - stalls.missing_ns(Range(true.time_ns, row["time_ns"])) <= _DELAY_NS_MAX:
+        series.exempt(HELD_BACK)
+    elif not 0 <= delay_ns <= (_DELAY_NS_MAX if has_receipt_times else 0):
         series.differ("misdated", row["time_ns"], f"{delay_ns / SECOND_NS:.3f} s after its true time: {row}")
     elif delay_ns > _MARGIN_NS:
         series.exempt(DELAYED)
