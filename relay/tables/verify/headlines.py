@@ -5,16 +5,23 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["format_verdict_summary", "percent_text"]
 
+_WITNESSED_KINDS = (TICK.name, QUOTE.name, BOOK.name)
+
 
 def format_verdict_summary(days: Sequence[VerifiedDay]) -> str:
-    """Return how many have each verdict, and how much of their stored time a witness of values has checked."""
+    """Return how many have each verdict, and how much of their stored time a witness of values has checked.
+
+    The share leaves out the kinds that have no such witness. A fetched day of funding would outweigh a live hour.
+    """
     counts = Counter(one.verdict for one in days)
     verdicts = ", ".join(f"{name} {counts[name]:,}" for name in ("agrees", "differs", "unchecked"))
-    share = percent_text(sum(one.witnessed_ns for one in days), sum(one.stored_ns for one in days))
+    checkable = [one for one in days if one.kind in _WITNESSED_KINDS]
+    share = percent_text(sum(one.witnessed_ns for one in checkable), sum(one.stored_ns for one in checkable))
     return f"{verdicts}; values checked in {share} of the stored time"
 
 

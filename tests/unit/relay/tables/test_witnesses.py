@@ -17,6 +17,7 @@ from relay.tables.schema import OHLC_COLUMNS
 from relay.tables.verify.candles import NO_CANDLES, StoredCandles, check_against_candles
 from relay.tables.verify.contracts import LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
+from relay.tables.verify.headlines import format_verdict_summary
 from relay.tables.verify.units import DayVolume, check_units_against_24h_volume, check_units_against_candles
 from relay.tables.verify.verdicts import VerifiedDay
 from relay.tables.verify.whole_books import BookSnapshotCheck
@@ -165,3 +166,13 @@ def test_the_released_names_and_the_stored_keys_of_results_keep_working():
     assert result.silence == result.skip_reason == day.as_json()["witnesses"][0]["silence"] == "why"
     assert result.as_dict()["excused"] == original.as_dict()
     assert check_results.CheckResult.of_dict(result.as_dict()) == result
+
+
+def test_fetched_series_do_not_lower_the_share_of_checked_values():
+    day = Range(T0, T0 + DAY_NS)
+    candles = check_results.CheckResult("candles", checked=(SPAN,))
+    files = check_results.CheckResult("files", checked=(day,), is_independent=False)
+    trades = VerifiedDay("A/B:B.OKX", "tick", day, 10, None, (candles,))
+    funding = VerifiedDay("A/B:B.OKX", "funding", day, 3, None, (files,))
+    summary = format_verdict_summary([trades, funding])
+    assert summary == "agrees 1, differs 0, unchecked 1; values checked in 100.0 % of the stored time"
