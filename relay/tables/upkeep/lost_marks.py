@@ -7,11 +7,12 @@ is wider than its marks were.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, cast
 
 from pyiceberg.conversions import from_bytes
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
+from pyiceberg.types import PrimitiveType
 
 from relay.model.evidence import LOSS_NUMBER, has_exchange_ids
 from relay.model.kinds.registry import BOOK, KINDS, TICK
@@ -39,7 +40,8 @@ def possible_losses(file: DataFile, table_of: Callable[[str], Table]) -> Iterato
         upper = (file.upper_bounds or {}).get(field.field_id)
         if lower is None or upper is None:
             return lowest, highest
-        return from_bytes(field.field_type, lower), from_bytes(field.field_type, upper)
+        column_type = cast(PrimitiveType, field.field_type)
+        return from_bytes(column_type, lower), from_bytes(column_type, upper)
 
     def may_hold(column: str, value: Any) -> bool:
         lowest, highest = bounds(column, value, value)
