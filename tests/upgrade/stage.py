@@ -26,7 +26,8 @@ _SETTINGS = {
     # With the defaults, the last ten minutes would have no final bars, and the day would be verified at 02:00.
     "RELAY_INGESTOR_BAR_SETTLING_SECONDS": json.dumps(dict.fromkeys(EXCHANGES, 30)),
     "RELAY_JOB_MAINTENANCE_OPEN_DAY_HOURS": "0",
-    "COLUMNS": "200",
+    # The other recordings widen the tables that the guides show, whose cells must not wrap.
+    "COLUMNS": "1000",
     "MPLBACKEND": "Agg",
 }
 
