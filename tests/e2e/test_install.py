@@ -54,17 +54,18 @@ def check_installation(installation, script, monkeypatch):
 
     exchanges = sorted(registered_exchanges())
     assert len(exchanges) >= 15
+    # Adapters import each other, and Python raises an error if two threads begin that at once.
+    definitions = {exchange: definition_of(exchange) for exchange in exchanges}
     monkeypatch.setenv("RELAY_UP_EXCHANGES", ",".join(exchanges))
     with closing(installation.start()) as platform:
         with ThreadPoolExecutor(len(exchanges)) as pool:
-            checks = {exchange: pool.submit(check_exchange, platform, exchange) for exchange in exchanges}
+            checks = {name: pool.submit(check_exchange, platform, name, definitions[name]) for name in exchanges}
         assert {exchange: check.exception() for exchange, check in checks.items() if check.exception()} == {}
         installation.check_isolation(platform)
 
 
-def check_exchange(platform, exchange):
+def check_exchange(platform, exchange, definition):
     """Ask for the markets, and for the candles and live trades of a busy market of each segment."""
-    definition = definition_of(exchange)
     segments = (definition, *definition.segments.values())
     # The spot markets of MEXC stream through ccxt, and the simulation has no socket for them.
     streamed = [segment.busy_symbol for segment in segments if "tick" in segment.live]
