@@ -129,10 +129,16 @@ def _unequaled(
     absent = rows
     extras = [kind.storage.columns.empty_table()]
     for page in pages:
-        sides = _to_common_decimals([absent, page]) if kind is BOOK else [absent, page]
+        sides = _to_common_decimals(list(map(_without_sequence, (absent, page)))) if kind is BOOK else [absent, page]
         absent, extra = rows_without_equal(kind, *sides)
         extras.append(extra.filter(_is_same_message(extra, absent) | (range_indices(complete, extra["time_ns"]) >= 0)))
     return absent, pa.concat_tables(extras)
+
+
+def _without_sequence(books: pa.Table) -> pa.Table:
+    """An exchange may count updates for each connection, and a handover stores those of one connection out of two."""
+    field = books.schema.field("sequence")
+    return books.set_column(books.schema.get_field_index("sequence"), field, pa.nulls(len(books), field.type))
 
 
 def _to_common_decimals(sides: list[pa.Table]) -> list[pa.Table]:

@@ -290,13 +290,16 @@ def test_a_job_stores_no_verdict_on_rows_that_were_replaced_while_it_ran(site):
 
 
 @pytest.mark.parametrize(("price", "count"), [(150, 0), (15, 1)])
-def test_books_of_another_scale_are_compared_by_their_values(price, count):
+def test_books_of_another_scale_and_connection_are_compared_by_their_values(price, count):
     row = dict.fromkeys(("time", "time_ns", "number", "log_partition", "log_offset", "part", "amount_decimals"), 0)
     row |= {"ticker": BINANCE, "received_ns": 9, "kind": "DELTA", "more": False}
     row |= {"bid_amounts": [1], "ask_prices": [], "ask_amounts": []}
     parsed, stored = (
-        pa.Table.from_pylist([row | {"bid_prices": [units], "price_decimals": decimals}], BOOK.storage.columns)
-        for units, decimals in ((15, 1), (price, 2))
+        pa.Table.from_pylist([row | own], BOOK.storage.columns)
+        for own in (
+            {"bid_prices": [15], "price_decimals": 1, "sequence": 246},
+            {"bid_prices": [price], "price_decimals": 2, "sequence": 16},
+        )
     )
     assert list(map(len, raw_messages._unequaled(BOOK, parsed, [stored], []))) == [count, count]
 
