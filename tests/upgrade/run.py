@@ -59,10 +59,11 @@ class _Run:
             self._take(Step("daily verification", partial(routine.await_daily_verification, stage, midnight_ns)))
         end_ns = stage.now_ns()
         self._take(Step("fetch funding", partial(routine.fetch_funding, stage)))
+        # The last guide's back-fill keeps the simulated exchanges so busy that the feeds are late.
+        self._take(Step("status at the end", partial(routine.wait_until_healthy, stage)))
         if only.search(f"guide {guides.LAST_PAGE}"):
             self._take(Step(f"guide {guides.LAST_PAGE}", partial(guides.follow, stage, guides.LAST_PAGE)))
         pause(_SETTLING_SECONDS - (stage.now_ns() - end_ns) / SECOND_NS)
-        self._take(Step("status at the end", partial(routine.wait_until_healthy, stage)))
         self._take(Step("read the tables", partial(routine.read_result, stage, self._start_ns, end_ns)))
 
     def _wait_for(self, share: float) -> None:
