@@ -11,7 +11,7 @@ from tests.upgrade.markets import is_perpetual
 RESTATED = "a connection begins with the present quote, which is then stored again (docs/books.md, Limits)"
 DELAYED = "a quote with a time of receipt came 0.5 to 3 s late, unmarked (docs/guarantees.md)"
 BEFORE_HOLE = "a quote with a time of receipt was on its way within 0.5 s before missing time (docs/guarantees.md)"
-HELD_BACK = "a quote came over 3 s late only because the stalled exchange held it back (docs/guarantees.md)"
+HELD_BACK = "the stalled exchange held a quote back for over 3 s, outside the complete time that is compared"
 _MARGIN_NS = SECOND_NS // 2
 _DELAY_NS_MAX = 3 * SECOND_NS + STEP_NS
 """A connection's first quote may be one step old when it is sent."""
@@ -40,7 +40,9 @@ def compare_quotes(
             series.differ("out of order", row["time_ns"], row)
         seen.add(true.time_ns)
         latest_ns = max(latest_ns, true.time_ns)
-        _check_time(series, row, true, stalls, has_receipt_times=has_receipt_times)
+        # In complete time, the platform must have noticed a stall.
+        excusing = None if claim.holds(row["time_ns"]) else stalls
+        _check_time(series, row, true, excusing, has_receipt_times=has_receipt_times)
     if len(numbers) < len(stored):
         series.differ("doubled", claim.span.start_ns, f"{len(stored) - len(numbers)} numbers are stored twice")
     for true in truth.quotes(claim.span):
