@@ -212,7 +212,9 @@ def run_guide(world, ticker, folder, package, more):
     done = relay(world, *arguments, str(folder / output))
     assert done.returncode == 0, done.stderr
     (folder / "strategy.py").write_text(script + more)
-    return done.stderr, subprocess.check_output([installed(package), "strategy.py"], cwd=folder, text=True)
+    # hftbacktest 2.4.4 does not install on Python 3.14.
+    python = installed(package, "3.11") if package == "hftbacktest" else installed(package)
+    return done.stderr, subprocess.check_output([python, "strategy.py"], cwd=folder, text=True)
 
 
 @pytest.mark.release
