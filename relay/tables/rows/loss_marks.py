@@ -29,7 +29,7 @@ def loss_row(ticker: str, kind: str, lost: Range, witness: str) -> dict[str, Any
 def outlives_recording(kind: str) -> bool:
     """Return whether a kind's marks stay when the feed's own rows are deleted, or replaced by a file.
 
-    Raw messages can bring the same trades back, and any other source of trades outweighs a mark. Other kinds must lose
+    Raw messages can bring the same trades back, and a fetch or a download outweighs their mark. Other kinds must lose
     their marks, because a file's states would stay missing. Quotes from raw messages are checked again instead.
     """
     return kind == TICK.name
