@@ -81,6 +81,9 @@ class AliasedConnections:
     def passed_ns(self, ticker: str) -> int:
         return self._connections_for_ticker(ticker).passed_ns(ticker)
 
+    def quiet_ns(self, ticker: str) -> int:
+        return self._connections_for_ticker(ticker).quiet_ns(ticker)
+
     def fault(self, ticker: str) -> str:
         return self._connections_for_ticker(ticker).fault(ticker)
 

@@ -273,9 +273,9 @@ class Attempt:
         if key is None or key not in known:
             connections = self.market.connections
             alive_ns = connections.alive_ns(ticker)
-            if not self._kind.has_state:
+            if self._own_connections is not None and not self._kind.has_state:
                 # A frame without a timestamp may have waited in the network, so pings must prove the quiet time too.
-                alive_ns = max(0, min(alive_ns, self.feed.passed_ns()))
+                alive_ns = max(0, min(alive_ns, self._own_connections.quiet_ns(ticker)))
             known[key] = alive_ns, connections.lag_ns(ticker), connections.fault(ticker)
         return known[key]
 

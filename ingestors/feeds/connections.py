@@ -268,6 +268,10 @@ class LiveConnections:
         """Return the wall time up to which all of the exchange's messages have arrived. The first call starts pings."""
         return self._newest_frame_sent_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())
 
+    def quiet_ns(self, ticker: str) -> int:
+        """Return :meth:`passed_ns`, but no later than the newest timestamp if the exchange has answered no ping."""
+        return min(self.passed_ns(ticker), self._newest_frame_sent_ns(ticker) - self._plan.unproved_ns(ticker))
+
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed, or an empty text."""
         return self._plan.fault(ticker)

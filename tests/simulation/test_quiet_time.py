@@ -29,6 +29,10 @@ def _is_complete(world, kind, time_ns):
         ("tick", "stall", "ping"),
         ("tick", "pause without pongs", "ping"),
         ("liquidation", "pause without pongs", "ping"),
+        ("tick", "stall without pongs", "ping"),
+        ("liquidation", "stall without pongs", "ping"),
+        ("tick", "stall without pongs", "data"),
+        ("liquidation", "stall without pongs", "data"),
         ("tick", "pause", "data"),
         ("tick", "stall", "data"),
     ],
@@ -36,7 +40,8 @@ def _is_complete(world, kind, time_ns):
 def test_the_time_after_a_cut_is_missing_although_an_earlier_frame_is_read_later(
     seed, kind, delay, last_frame, monkeypatch
 ):
-    if delay == "pause without pongs":
+    has_pongs = "without pongs" not in delay
+    if not has_pongs:
         monkeypatch.setattr(Socket, "_on_pong", lambda self, _: self._call_owner("socket_alive", _wall_ns()))
     world = World(seed, pace=DAY // SECOND)
     del world.ingestors[1:]
@@ -49,10 +54,18 @@ def test_the_time_after_a_cut_is_missing_although_an_earlier_frame_is_read_later
         run = world.scheduler.run
         act(quiet)
         quiet_ns = world.scheduler.now + 5 * SECOND
-        run(40 * SECOND)
+        run(20 * SECOND)
+        if not has_pongs:
+            # Only a timestamp can show that nothing was held up.
+            assert not _is_complete(world, kind, quiet_ns)
+            for _ in range(2):
+                # A market's first message may be old, so it shows no delay.
+                act(busy)
+                run(SECOND)
+        run(20 * SECOND)
         assert _is_complete(world, kind, quiet_ns)
         [socket] = exchange.sockets
-        if delay == "stall":
+        if delay.startswith("stall"):
             socket.down.stalled_until = world.scheduler.now + 9 * SECOND
         else:
             process.pause()

@@ -178,6 +178,11 @@ class ConnectionFreshness:
         """When the newest answered ping was sent; None before the first pong."""
         return self._answered_ping_ns
 
+    @property
+    def dated_ns(self) -> int:
+        """When a timestamp last showed the delay, or else when the measurement began."""
+        return self._transits.measured_ns or self._began_ns
+
     def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
         """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""
         transit_ns = self._transits.recent_ns
