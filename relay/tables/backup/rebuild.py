@@ -36,7 +36,7 @@ from relay.tables.iceberg.versions import (
     stored_tables,
     version_number,
 )
-from relay.tables.schema import NAMESPACE
+from relay.tables.schema import NAMESPACE, SPANS_TABLE
 from relay.tables.settings import TableSettings, catalog_timeout_s
 from relay.tables.upkeep.lost_commits import LostCommits
 
@@ -115,6 +115,8 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
     # The evidence goes back first, because a withdrawal reads it.
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
     with closing(LostCommits(settings)) as lost:
+        if any(one.table == SPANS_TABLE for one in done):
+            lost.restore_losses()
         for name, repair in of_rows.items():
             withdraws_all = name in doubted or not versions[name].snapshots
             withdrawn = lost.withdraw(name, 0 if withdraws_all else versions[name].last_updated_ms)

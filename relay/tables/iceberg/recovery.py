@@ -35,9 +35,10 @@ from relay.tables.iceberg.claims import (
 )
 from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
 from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list
+from relay.tables.iceberg.later_losses import losses_after, may_have_added_loss
 from relay.tables.iceberg.metadata_files import DAMAGE, read_metadata
 from relay.tables.iceberg.versions import version_number
-from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
+from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SPANS_TABLE
 
 __all__ = [
     "DAMAGE",
@@ -111,10 +112,11 @@ def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
 
 
 def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact: TableMetadata) -> bool:
-    """Return whether a rollback loses no rows for good, and leaves no evidence for rows that are gone."""
+    """Return whether a rollback loses no rows or marks of loss for good, and leaves no evidence for absent rows."""
     with suppress(*DAMAGE, DamagedTableError):
         if name in EVIDENCE_TABLES:
-            return not tables_with_removals(catalog, name, intact)
+            drops_losses = name == SPANS_TABLE and _may_drop_losses(head, intact)
+            return not (drops_losses or tables_with_removals(catalog, name, intact))
         if name not in ROW_TABLES:
             return True
         if is_behind_evidence(catalog, name, intact):
@@ -124,6 +126,16 @@ def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact: Ta
         # The commit's own record is lost. A fetch would have added evidence, which for bars goes back too.
         return name == OHLC_TABLE or not claims_after(catalog, name, intact.last_updated_ms)
     return False
+
+
+def _may_drop_losses(head: Path, intact: TableMetadata) -> bool:
+    """Return whether a rollback of the spans may drop a mark of loss that no job would repeat from the log."""
+    with suppress(*DAMAGE, DamagedTableError):
+        version = _read_local_metadata(head)
+        if not changes_rows_outside_log(version.current_snapshot()):
+            return False
+        return may_have_added_loss(version, SyncedFileIO())
+    return bool(losses_after(intact, SyncedFileIO()))
 
 
 def _roll_back_coverage(catalog: SqlCatalog, after_ms: int) -> bool:

@@ -14,11 +14,12 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import PrimitiveType
 
-from relay.model.evidence import LOSS_NUMBER, has_exchange_ids
+from relay.model.evidence import has_exchange_ids
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
+from relay.tables.iceberg.later_losses import may_mark_loss
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.schema import SPANS_TABLE
 from relay.tables.verify.marks import Finding
@@ -47,9 +48,7 @@ def possible_losses(file: DataFile, table_of: Callable[[str], Table]) -> Iterato
         lowest, highest = bounds(column, value, value)
         return bool(lowest <= value <= highest)
 
-    numbers = schema.find_field("last_number").field_id
-    has_no_numbers = (file.null_value_counts or {}).get(numbers) == file.record_count
-    if has_no_numbers or not may_hold("last_number", LOSS_NUMBER):
+    if not may_mark_loss(schema, file):
         return
     start_ns, _ = bounds("start_ns", 0, 0)
     first_end_ns, end_ns = bounds("end_ns", 0, TIME_NS_MAX)

@@ -4,6 +4,7 @@ import json
 import shutil
 import time
 from decimal import Decimal
+from pathlib import Path
 
 import click
 import pyarrow as pa
@@ -22,8 +23,10 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, subtract_all
 from relay.model.times import format_ns
 from relay.supervisor.folder.backup import back_up
-from relay.tables.catalog import open_catalog
+from relay.tables.backup.rebuild import rebuild_catalog
+from relay.tables.catalog import ensure_tables, open_catalog, open_table
 from relay.tables.commits import manifests
+from relay.tables.iceberg.files import plain_path
 from relay.tables.read import inventory
 from relay.tables.rows.loss_marks import loss_row
 from relay.tables.rows.spans import spans_table
@@ -497,6 +500,49 @@ def test_a_loss_stays_missing_when_the_file_with_its_mark_is_set_aside(ours, kin
 
     assert f"{BYBIT} {kind.name}: the file may have marked a loss" in shown
     assert ours.missing() == {(BYBIT, kind.name): [LOST]}
+
+
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_a_loss_stays_missing_when_the_file_of_the_newest_commit_is_gone(ours, kind):
+    ours.store(kind, one_run(kind, RECEIVED_STEPS))
+    mark_as_lost(ours, kind, LOST, "check")
+    [marks] = stored_paths(ours.settings, SPANS_TABLE)
+    Path(marks).unlink()
+
+    shown = ours.run(set_aside, "--yes")
+
+    assert f"{BYBIT} {kind.name}: the file may have marked a loss" in shown
+    assert ours.missing() == {(BYBIT, kind.name): [LOST]}
+
+
+def truncate_newest(installation, pattern):
+    folder = Path(plain_path(open_table(open_catalog(installation.settings), SPANS_TABLE).location())) / "metadata"
+    max(folder.glob(pattern), key=lambda path: path.stat().st_mtime_ns).write_bytes(b"")
+
+
+@pytest.mark.parametrize("damaged", ["*.metadata.json", "snap-*.avro"])
+@pytest.mark.parametrize("kind", [QUOTE, TICK])
+def test_a_loss_stays_missing_when_the_commit_of_its_mark_is_given_up(ours, kind, damaged):
+    ours.store(kind, one_run(kind, RECEIVED_STEPS))
+    mark_as_lost(ours, kind, LOST, "check")
+    truncate_newest(ours, damaged)
+
+    ensure_tables(open_catalog(ours.settings))
+    [repair] = rebuild_catalog(ours.settings, wait=lambda _: None)
+
+    assert (repair.table, bool(repair.given_up)) == (SPANS_TABLE, True)
+    assert ours.missing() == {(BYBIT, kind.name): [LOST]}
+
+
+def test_the_spans_go_back_by_themselves_if_the_lost_commit_has_marked_no_new_loss(ours):
+    ours.store(QUOTE, one_run(QUOTE, RECEIVED_STEPS))
+    mark_as_lost(ours, QUOTE, LOST, "check")
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "quote", agreeing=[Range(at(1), at(5))])])
+    truncate_newest(ours, "*.metadata.json")
+
+    ensure_tables(open_catalog(ours.settings))
+
+    assert ours.missing() == {(BYBIT, "quote"): [LOST]}
 
 
 def test_a_damaged_file_of_checked_time_makes_nothing_missing(ours):
