@@ -48,6 +48,7 @@ from ingestors.feeds.engine.values import (
 from ingestors.feeds.lanes import ANY_CONNECTION, ExchangeLanes, Lane, SocketRead
 from ingestors.feeds.live_socket import LiveSocket, SocketBounds, open_socket
 from relay.errors import RelayError
+from relay.model.periods import MINUTE_NS
 from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
@@ -270,7 +271,11 @@ class LiveConnections:
 
     def quiet_ns(self, ticker: str) -> int:
         """Return :meth:`passed_ns`, but no later than the newest timestamp if the exchange has answered no ping."""
-        return min(self.passed_ns(ticker), self._newest_frame_sent_ns(ticker) - self._plan.unproved_ns(ticker))
+        passed_ns = self.passed_ns(ticker)
+        if (dated_ns := self._plan.dated_ns(ticker)) is None:
+            return passed_ns
+        # A feed limits how fast its time advances, so it would take long to catch up from an old timestamp.
+        return min(passed_ns, dated_ns) if passed_ns - dated_ns < MINUTE_NS else 0
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed, or an empty text."""

@@ -58,10 +58,7 @@ def test_the_time_after_a_cut_is_missing_although_an_earlier_frame_is_read_later
         if not has_pongs:
             # Only a timestamp can show that nothing was held up.
             assert not _is_complete(world, kind, quiet_ns)
-            for _ in range(2):
-                # A market's first message may be old, so it shows no delay.
-                act(busy)
-                run(SECOND)
+            act(busy)
         run(20 * SECOND)
         assert _is_complete(world, kind, quiet_ns)
         [socket] = exchange.sockets

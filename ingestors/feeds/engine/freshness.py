@@ -71,6 +71,11 @@ class TransitTimeTracker:
         return self._usual_ns
 
     @property
+    def last_ns(self) -> int:
+        """The last timestamp, or 0."""
+        return self._last_ns
+
+    @property
     def spread_ns(self) -> int:
         """By how much :attr:`recent_ns` exceeds the shortest transit that is known."""
         if self.recent_ns is None:
@@ -180,8 +185,8 @@ class ConnectionFreshness:
 
     @property
     def dated_ns(self) -> int:
-        """When a timestamp last showed the delay, or else when the measurement began."""
-        return self._transits.measured_ns or self._began_ns
+        """The exchange's time of the last message that had one, or 0."""
+        return self._transits.last_ns
 
     def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
         """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""

@@ -188,9 +188,10 @@ class ConnectionPlan:
         """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""
         return max((freshness.lateness_ns(now_ns) for freshness in self._freshness_of(ticker, now_ns)), default=0)
 
-    def unproved_ns(self, ticker: str) -> int:
-        """Return for how long a ticker's frames have come without proof of their delay."""
-        return max((connection.unproved_ns() for connection in self._serving_connections(ticker)), default=0)
+    def dated_ns(self, ticker: str) -> int | None:
+        """Return the earliest of the last timestamps of a ticker's connections that have answered no ping."""
+        dated = (connection.dated_ns() for connection in self._serving_connections(ticker))
+        return min((one for one in dated if one is not None), default=None)
 
     def has_ended(self, number: int) -> bool:
         """Return whether a connection has ended, so that its remaining messages are ignored."""

@@ -218,11 +218,11 @@ class ConnectionState:
         is_recent = now_ns - (self._transits.measured_ns or 0) < _LAG_KEPT_NS
         return self._transits.delay_ns if is_recent else 0
 
-    def unproved_ns(self) -> int:
-        """Return for how long frames have come without proof of their delay, which needs a timestamp or a pong."""
+    def dated_ns(self) -> int | None:
+        """Return the last timestamp, or 0, if no ping has been answered. Nothing else then shows a frame's delay."""
         if self.freshness is None or self.freshness.answered_ping_ns is not None:
-            return 0
-        return max(0, self.active_ns - max(self._transits.measured_ns or 0, self.freshness.dated_ns))
+            return None
+        return max(self._transits.last_ns, self.freshness.dated_ns)
 
     def backlog_ns(self, now_ns: int) -> int:
         """Return the delay of the frames that are arriving now; 0 if the connection is silent."""
