@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Matches",
+    "content_keys",
     "contradicting_row_mask",
     "count_differences",
     "differing",
@@ -201,7 +202,7 @@ def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[
 def rows_without_equal(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[pa.Table, pa.Table]:
     """Return the rows that :func:`count_differences` counts. Trades pair one for one, by their times and values."""
     sides = [_compared_rows(kind, rows) for rows in (offered, stored)]
-    texts = [_trade_content_keys(rows) if kind is TICK else _content_keys(kind, rows) for rows in sides]
+    texts = [_trade_content_keys(rows) if kind is TICK else content_keys(kind, rows) for rows in sides]
     new, old = (
         rows.filter(pc.invert(pc.is_in(own, other)))
         for rows, own, other in zip(sides, texts, reversed(texts), strict=True)
@@ -232,10 +233,11 @@ def unambiguous_content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
     is_placed = pc.not_equal(rows["time_ns"], rows["received_ns"]).fill_null(True)
     if "sequence" in rows.column_names:
         is_placed = pc.or_(is_placed, rows["sequence"].is_valid())
-    return pc.if_else(is_placed.combine_chunks(), _content_keys(kind, rows), None)
+    return pc.if_else(is_placed.combine_chunks(), content_keys(kind, rows), None)
 
 
-def _content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
+def content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
+    """Return a text of each row's values and exchange time. Two different messages can have the same text."""
     rows = _compared_rows(kind, rows)
     is_receipt = pc.equal(rows["time_ns"], rows["received_ns"])
     texts = [pc.if_else(is_receipt, 0, rows["time_ns"]).cast(pa.string())]

@@ -31,6 +31,7 @@ from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import RunNumberAllocator, with_free_numbers
 from relay.tables.store.pending import IncompatibleRowsError
+from relay.tables.store.rules.hole_edges import aligned_at_edges
 from relay.tables.store.rules.id_restarts import neighbor_trades
 
 __all__ = ["RowFill"]
@@ -87,10 +88,11 @@ class RowFill:
         stored = self._stored.read(self._ticker, near)
         if self._kind is TICK and len(offered):
             offered = self._in_stored_numbering(offered)
+        offered, is_new = aligned_at_edges(self._kind, offered, stored, self._batch.missing, self._batch.proved)
         matches = match_rows(self._kind, offered, stored)
         times = offered["time_ns"].to_numpy()
         holes = range_indices(self._batch.missing, times)
-        is_lacking = (range_indices([page], times) == 0) & ~matches.is_stored
+        is_lacking = (range_indices([page], times) == 0) & (is_new | ~matches.is_stored)
         is_taken = is_lacking & (holes >= 0)
         if self._kind is TICK and len(offered):
             is_taken = self._trades_of_holes(offered, matches, is_lacking)

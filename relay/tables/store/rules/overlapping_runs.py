@@ -201,12 +201,24 @@ class _TickerRuns:
                 continue
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
-            if other.start > run.start:
+            is_copy = self._has_duplicates(run, theirs, is_later=other.start < run.start)
+            self._is_copy[run] |= is_copy
+            if other.start > run.start and not self._is_filled_copy(run, theirs, is_copy):
                 is_in_other_run |= (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
                 if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:
                     is_in_other_run |= self._is_unmatchable(run, from_ns=last_ns)
-            self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
         return is_in_other_run | self._is_copy[run]
+
+    def _is_filled_copy(self, run: slice, theirs: Any, is_copy: Any) -> bool:
+        """Return whether a fill has stored another site's copy of a run that was still in the event log.
+
+        The run's other rows are then those that the other site has lost.
+        """
+        if (self._combined_column("log_offset")[self._firsts][theirs] >= 0).any():
+            return False
+        times = self._times[run]
+        is_within = (times > self._times[theirs].min()) & (times < self._times[theirs].max())
+        return bool(2 * is_copy[is_within].sum() > is_within.sum())
 
     def _may_lack(self, theirs: Any, run: slice) -> Any:
         """Return which rows of a run the rows of another may lack, although they span their time.
