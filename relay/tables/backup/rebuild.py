@@ -115,8 +115,9 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
     # The evidence goes back first, because a withdrawal reads it.
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
     with closing(LostCommits(settings)) as lost:
-        if any(one.table == SPANS_TABLE for one in done):
-            lost.restore_losses()
+        for one in done:
+            if one.table == SPANS_TABLE:
+                lost.restore_losses(version.location for version in one.skipped)
         for name, repair in of_rows.items():
             withdraws_all = name in doubted or not versions[name].snapshots
             withdrawn = lost.withdraw(name, 0 if withdraws_all else versions[name].last_updated_ms)

@@ -24,6 +24,7 @@ from relay.tables.iceberg.claims import (
 )
 from relay.tables.iceberg.commit_order import is_ahead_of
 from relay.tables.iceberg.files import is_local, plain_path
+from relay.tables.iceberg.later_losses import losses_after
 from relay.tables.iceberg.metadata_files import read_metadata
 from relay.tables.iceberg.recovery import DAMAGE, catalog_rows, snapshot_files_with_sizes
 from relay.tables.iceberg.versions import (
@@ -33,7 +34,7 @@ from relay.tables.iceberg.versions import (
     table_location,
     version_number,
 )
-from relay.tables.schema import NAMESPACE
+from relay.tables.schema import NAMESPACE, SPANS_TABLE
 from relay.tables.settings import TableSettings
 
 __all__ = ["Repair", "plan_repairs", "recorded_location", "rows_by_table", "still_needed", "versions_after_repair"]
@@ -77,7 +78,7 @@ def plan_repairs(
             repairs[name] = replace(repair, version=repair.competing_version, competing_version=repair.version)
             versions[name] = _read_version(catalog, repairs[name].version.location)
     for name in versions:
-        if _is_behind(name, versions):
+        if _is_behind(name, versions) or _lacks_losses(settings, repairs.get(name), versions[name]):
             repair = repairs.get(name) or _repair_in_place(name, str(rows[name].metadata_location))
             unknown = f"{repair.version.number + 1:05d}-unknown.metadata.json"
             repairs[name] = replace(repair, given_up=repair.given_up or unknown)
@@ -124,6 +125,18 @@ def _is_behind(name: str, versions: dict[str, TableMetadata]) -> bool:
     return name in versions and any(is_ahead_of(other, name, versions[name]) for other in versions.values())
 
 
+def _lacks_losses(settings: TableSettings, repair: Repair | None, version: TableMetadata) -> bool:
+    """Return whether the spans, which the catalog has lost, have marks of loss whose metadata is gone too."""
+    if repair is None or repair.was or repair.table != SPANS_TABLE or _is_moved(settings, SPANS_TABLE, version):
+        return False
+    return bool(losses_after(version, load_file_io(dict(settings.properties), version.location)))
+
+
+def _is_moved(settings: TableSettings, name: str, version: TableMetadata) -> bool:
+    here = table_location(settings.warehouse, name)
+    return is_local(here) and Path(plain_path(version.location)).resolve() != Path(plain_path(here)).resolve()
+
+
 def _repair_in_place(name: str, named: str) -> Repair:
     return Repair(name, named, Version(version_number(named), 0, named), None)
 
@@ -131,8 +144,8 @@ def _repair_in_place(name: str, named: str) -> Repair:
 def _check_not_moved(settings: TableSettings, versions: dict[str, TableMetadata]) -> None:
     """Refuse to withdraw evidence in a copy, because the commits would go into the folder of the original."""
     for name, version in versions.items():
-        here = table_location(settings.warehouse, name)
-        if is_local(here) and Path(plain_path(version.location)).resolve() != Path(plain_path(here)).resolve():
+        if _is_moved(settings, name, version):
+            here = table_location(settings.warehouse, name)
             raise StorageError(
                 f"a table is damaged, and can be taken back only where it was written: expected {name} in "
                 f"{version.location}, found it in {here}. Copy the folder again, or move it there and repeat this"

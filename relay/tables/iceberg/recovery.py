@@ -35,7 +35,7 @@ from relay.tables.iceberg.claims import (
 )
 from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
 from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list
-from relay.tables.iceberg.later_losses import losses_after, may_have_added_loss
+from relay.tables.iceberg.later_losses import losses_after, unreadable_files_of_marks
 from relay.tables.iceberg.metadata_files import DAMAGE, read_metadata
 from relay.tables.iceberg.versions import version_number
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SPANS_TABLE
@@ -129,13 +129,9 @@ def _is_safe_to_roll_back(catalog: SqlCatalog, name: str, head: Path, intact: Ta
 
 
 def _may_drop_losses(head: Path, intact: TableMetadata) -> bool:
-    """Return whether a rollback of the spans may drop a mark of loss that no job would repeat from the log."""
-    with suppress(*DAMAGE, DamagedTableError):
-        version = _read_local_metadata(head)
-        if not changes_rows_outside_log(version.current_snapshot()):
-            return False
-        return may_have_added_loss(version, SyncedFileIO())
-    return bool(losses_after(intact, SyncedFileIO()))
+    """Return whether a rollback of the spans may drop a mark of loss."""
+    io = SyncedFileIO()
+    return bool(losses_after(intact, io) or unreadable_files_of_marks(intact, [str(head)], io))
 
 
 def _roll_back_coverage(catalog: SqlCatalog, after_ms: int) -> bool:

@@ -1,6 +1,7 @@
 """`relay import --fill`: two installations with different outages merge into one, and stored rows never change."""
 
 import json
+import random
 import shutil
 import time
 from decimal import Decimal
@@ -28,11 +29,14 @@ from relay.tables.catalog import ensure_tables, open_catalog, open_table
 from relay.tables.commits import manifests
 from relay.tables.iceberg.files import plain_path
 from relay.tables.read import inventory
+from relay.tables.reader import open_tables
 from relay.tables.rows.loss_marks import loss_row
 from relay.tables.rows.spans import spans_table
 from relay.tables.schema import SPANS_TABLE
+from relay.tables.store.batches import FeedBatch
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.rules import copy_books, copy_rows
+from relay.tables.store.write import Policy, store
 from relay.tables.verify.marks import Finding, store_findings
 from relay_client.cli.data import command as data
 from relay_client.stored.tick_flows import read_completeness_and_rows
@@ -396,6 +400,74 @@ def test_a_source_with_the_same_rows_does_not_fill_time_that_the_feed_has_marked
     assert ours.missing() == {(BYBIT, kind.name): [lost]}
 
 
+MS = 1_000_000
+
+
+def received_quotes(runs, delay_ns, *, has_sequences=True, amount_of=lambda serial: serial + 1, is_dated=False):
+    """Return a site's quotes, which the exchange sends 10 ms apart."""
+    found = []
+    for run in runs:
+        for number, serial in enumerate(run, (START_NS + run[0] * 10 * MS + delay_ns) // 1_000):
+            sent_ns = START_NS + serial * 10 * MS
+            times = {"time_ns": sent_ns + (0 if is_dated else delay_ns), "received_ns": sent_ns + delay_ns}
+            best = {"bid_price": Decimal(99), "bid_amount": Decimal(amount_of(serial))}
+            found.append(times | best | {"number": number, "sequence": serial + 1 if has_sequences else None})
+    return table(QUOTE, BYBIT, found)
+
+
+def stored_amounts(installation):
+    return [int(row["bid_amount"]) for row in installation.rows(QUOTE, BYBIT)]
+
+
+@pytest.mark.parametrize("has_sequences", [True, False])
+@pytest.mark.parametrize(("our_ms", "their_ms"), [(45, 20), (20, 45), (20, 20), (10, 1_910), (1_910, 10)])
+@pytest.mark.parametrize("runs", [(range(300), range(700, 900)), (range(300), range(301, 400), range(700, 900))])
+def test_quotes_without_an_exchange_time_are_joined_by_their_content(
+    ours, theirs, runs, our_ms, their_ms, has_sequences
+):
+    amounts = random.Random(1).choices(range(1, 5), k=900)
+    options = {"has_sequences": has_sequences, "amount_of": amounts.__getitem__}
+    ours.store(QUOTE, received_quotes(runs, our_ms * MS, **options))
+    theirs.store(QUOTE, received_quotes([range(900)], their_ms * MS, **options))
+
+    ours.fill(theirs.data)
+
+    assert stored_amounts(ours) == amounts
+    assert ours.missing() == {}
+    assert ours.fill(theirs.data)[BYBIT, "quote"]["added"] == 0
+
+
+def test_the_stored_quotes_of_a_connections_last_second_are_not_filled_again(ours, theirs):
+    ours.store(QUOTE, received_quotes([range(300), range(700, 900)], 20 * MS))
+    theirs.store(QUOTE, received_quotes([range(900)], 45 * MS))
+    mark_as_lost(ours, QUOTE, Range(START_NS + 2_200 * MS, START_NS + 3_020 * MS), "pong")
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == list(range(1, 901))
+
+
+def test_a_state_that_a_new_subscription_repeats_is_filled_at_the_time_when_it_began(ours, theirs):
+    repeated = received_quotes([range(700, 900)], 20 * MS, has_sequences=False, amount_of=lambda one: max(one, 700))
+    ours.store(QUOTE, pa.concat_tables([received_quotes([range(300)], 20 * MS, has_sequences=False), repeated]))
+    sent = [*range(400), 450, *range(701, 900)]
+    amount_of = (dict(enumerate(range(1, 401))) | {450: 700} | {one: one for one in range(701, 900)}).__getitem__
+    theirs.store(QUOTE, received_quotes([sent], 45 * MS, has_sequences=False, amount_of=amount_of))
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == [*range(1, 401), 700, *range(700, 900)]
+
+
+@pytest.mark.parametrize("is_dated", [True, False])
+def test_a_lagging_sink_stores_the_quotes_that_a_fill_of_their_time_has_lacked(ours, theirs, is_dated):
+    recorded = received_quotes([range(600)], 20 * MS, is_dated=is_dated)
+    ours.store(QUOTE, recorded[:100])
+    theirs.store(QUOTE, received_quotes([[*range(50, 200), *range(205, 400)]], 22 * MS, is_dated=is_dated))
+    ours.fill(theirs.data)
+
+    batch = FeedBatch(ours.writer.version("quotes"), recorded[100:], late_before_ns=time.time_ns())
+    ours.writer.commit_series("quotes", [store(batch, Policy.APPEND)])
+
+    assert stored_amounts(ours) == list(range(1, 601))
+
+
 def test_no_fill_makes_late_quotes_complete(ours, theirs):
     held = Range(at(15), at(25))
     ours.store(QUOTE, recorded_quotes([*range(20), *range(21, 40)], is_dated=False))
@@ -515,9 +587,9 @@ def test_a_loss_stays_missing_when_the_file_of_the_newest_commit_is_gone(ours, k
     assert ours.missing() == {(BYBIT, kind.name): [LOST]}
 
 
-def truncate_newest(installation, pattern):
-    folder = Path(plain_path(open_table(open_catalog(installation.settings), SPANS_TABLE).location())) / "metadata"
-    max(folder.glob(pattern), key=lambda path: path.stat().st_mtime_ns).write_bytes(b"")
+def newest_of_spans(installation, pattern):
+    folder = Path(plain_path(open_table(open_catalog(installation.settings), SPANS_TABLE).location()))
+    return max(folder.glob(pattern), key=lambda path: path.stat().st_mtime_ns)
 
 
 @pytest.mark.parametrize("damaged", ["*.metadata.json", "snap-*.avro"])
@@ -525,7 +597,7 @@ def truncate_newest(installation, pattern):
 def test_a_loss_stays_missing_when_the_commit_of_its_mark_is_given_up(ours, kind, damaged):
     ours.store(kind, one_run(kind, RECEIVED_STEPS))
     mark_as_lost(ours, kind, LOST, "check")
-    truncate_newest(ours, damaged)
+    newest_of_spans(ours, f"metadata/{damaged}").write_bytes(b"")
 
     ensure_tables(open_catalog(ours.settings))
     [repair] = rebuild_catalog(ours.settings, wait=lambda _: None)
@@ -534,11 +606,37 @@ def test_a_loss_stays_missing_when_the_commit_of_its_mark_is_given_up(ours, kind
     assert ours.missing() == {(BYBIT, kind.name): [LOST]}
 
 
+@pytest.mark.parametrize("removed", ["data/**/*.parquet", "metadata/*.metadata.json"])
+def test_a_loss_stays_missing_when_the_catalog_and_a_file_of_its_commit_are_gone(ours, removed):
+    ours.store(QUOTE, one_run(QUOTE, RECEIVED_STEPS))
+    mark_as_lost(ours, QUOTE, LOST, "check")
+    newest_of_spans(ours, removed).unlink()
+    for path in ours.folder.glob("catalog.db*"):
+        path.unlink()
+
+    rebuild_catalog(ours.settings)
+
+    assert open_tables(ours.settings).missing(QUOTE, BYBIT, within=Range(at(1), at(39))) == [LOST]
+
+
+def test_a_rebuild_does_not_bring_back_a_mark_that_was_withdrawn(ours):
+    ours.store(TICK, one_run(TICK, range(40)))
+    mark_as_lost(ours, TICK, LOST, "check")
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "tick", agreeing=[LOST])])
+    store_findings(open_catalog(ours.settings), [Finding(BYBIT, "tick", agreeing=[Range(at(1), at(5))])])
+    newest_of_spans(ours, "metadata/*.metadata.json").write_bytes(b"")
+
+    [repair] = rebuild_catalog(ours.settings, wait=lambda _: None)
+
+    assert repair.given_up
+    assert ours.missing() == {}
+
+
 def test_the_spans_go_back_by_themselves_if_the_lost_commit_has_marked_no_new_loss(ours):
     ours.store(QUOTE, one_run(QUOTE, RECEIVED_STEPS))
     mark_as_lost(ours, QUOTE, LOST, "check")
     store_findings(open_catalog(ours.settings), [Finding(BYBIT, "quote", agreeing=[Range(at(1), at(5))])])
-    truncate_newest(ours, "*.metadata.json")
+    newest_of_spans(ours, "metadata/*.metadata.json").write_bytes(b"")
 
     ensure_tables(open_catalog(ours.settings))
 
