@@ -51,10 +51,17 @@ def compared(ticker, trades, candles):
 @pytest.mark.parametrize("ticker", CONVENTIONS)
 def test_a_declared_convention_is_no_difference(ticker, bursts, seed):
     trades, candles = CONVENTIONS[ticker](made_up_fills(seed, START_NS, 60, bursts=bursts))
-    assert candles != candles_of(trades)
     result = compared(ticker, trades, candles)
     assert result.differences == ()
     assert result.checked_ns >= 40 * MINUTE
+
+
+@pytest.mark.parametrize("bursts", [1, 8])
+@pytest.mark.parametrize("ticker", CONVENTIONS)
+def test_each_convention_changes_the_candles_of_a_fixed_seed(ticker, bursts):
+    """With a rare other seed, no trade is close enough to a minute's end for that."""
+    trades, candles = CONVENTIONS[ticker](made_up_fills(1, START_NS, 60, bursts=bursts))
+    assert candles != candles_of(trades)
 
 
 @SEEDS
