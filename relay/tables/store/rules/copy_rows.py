@@ -88,7 +88,9 @@ class RowFill:
         stored = self._stored.read(self._ticker, near)
         if self._kind is TICK and len(offered):
             offered = self._in_stored_numbering(offered)
-        offered, is_new = aligned_at_edges(self._kind, offered, stored, self._batch.missing, self._batch.proved)
+        offered, is_new, unjoined = aligned_at_edges(self._batch, self._kind, page, offered, stored)
+        if unjoined:
+            self.filled = subtract_all(self.filled, union(unjoined))
         matches = match_rows(self._kind, offered, stored)
         times = offered["time_ns"].to_numpy()
         holes = range_indices(self._batch.missing, times)

@@ -2,11 +2,13 @@
 
 Two sites receive a message at different times, so a cut by time would lose or repeat the states at an edge. Instead,
 the stored state at each edge is looked up in the source by its content. The states between the two belong in the hole.
+Where that join is not certain, the time between the stored state and the nearest filled one stays missing.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator
+from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -14,39 +16,43 @@ import pyarrow as pa
 
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, RECEIPT_LAG_NS
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, intersect, subtract
 from relay.tables.read.exchange_clock import is_undated
-from relay.tables.read.matching import content_keys, range_indices
+from relay.tables.read.matching import content_keys
+from relay.tables.store.batches import CopyBatch
 
-__all__ = ["aligned_at_edges"]
+__all__ = ["AlignedStates", "aligned_at_edges"]
 
-_COMPARED_ROWS = 16
+_COMPARED_ROWS = 32
 """How many states next to an edge are compared. Without a sequence number, one state can occur many times."""
 
 
-def aligned_at_edges(
-    kind: Kind, offered: pa.Table, stored: pa.Table, holes: Sequence[Range], proved: Sequence[Range]
-) -> tuple[pa.Table, npt.NDArray[np.bool_]]:
-    """Drop the offered states that are stored at an edge, and move those that belong in a hole into it.
+class AlignedStates(NamedTuple):
+    """Offered states, without those that are stored at an edge. Those that belong in a hole have a time inside it.
 
-    Args:
-        offered, stored: the states of one ticker, by time.
-        proved: the time in which the tables are complete. No state is taken from other time, which may be deleted.
-
-    Returns:
-        The states, and which of them are known not to be stored, even if a stored one has the same time and values.
+    Attributes:
+        is_new: which of them are known not to be stored, even if a stored one has the same time and values.
+        unjoined: the time next to uncertain joins, for which the source's evidence does not count.
     """
+
+    rows: pa.Table
+    is_new: npt.NDArray[np.bool_]
+    unjoined: list[Range]
+
+
+def aligned_at_edges(batch: CopyBatch, kind: Kind, page: Range, offered: pa.Table, stored: pa.Table) -> AlignedStates:
+    """Align the states of a page. Both tables are sorted by time, and reach well beyond the page."""
     if not kind.has_state or not len(offered) or not is_undated(offered).all():
-        return offered, np.zeros(len(offered), bool)
-    edges = _Edges(_States(kind, offered), _States(kind, stored), union([*holes, *proved]))
-    times = offered["time_ns"].to_numpy()
-    for hole in intersect(Range(int(times[0]) - RECEIPT_LAG_NS, int(times[-1]) + RECEIPT_LAG_NS), holes):
-        edges.align(hole)
+        return AlignedStates(offered, np.zeros(len(offered), bool), [])
+    edges = _Edges(batch, page, _States(kind, offered), _States(kind, stored))
+    for hole in batch.missing:
+        if hole.start_ns < page.end_ns + RECEIPT_LAG_NS and hole.end_ns > page.start_ns - RECEIPT_LAG_NS:
+            edges.align(hole)
     for name, values in (("time_ns", edges.times), ("received_ns", edges.times), ("time", edges.times // 1_000)):
         field = offered.schema.field(name)
         offered = offered.set_column(offered.schema.get_field_index(name), field, pa.array(values).cast(field.type))
-    is_kept = edges.is_new | ~edges.is_copy
-    return offered.filter(is_kept), edges.is_new[is_kept]
+    is_kept = (edges.is_new | ~edges.is_outside) & ~edges.is_stored
+    return AlignedStates(offered.filter(is_kept), edges.is_new[is_kept], edges.unjoined)
 
 
 class _States:
@@ -55,7 +61,9 @@ class _States:
     def __init__(self, kind: Kind, rows: pa.Table) -> None:
         self._kind = kind
         self._rows = rows
+        self._numbers = rows[kind.storage.number].to_numpy()
         self.times = rows["time_ns"].to_numpy()
+        self.run_starts_ns = self.times[1:][np.diff(self._numbers) != 1]
 
     def index(self, time_ns: int) -> int:
         """Return the index of the first state at or after a time."""
@@ -67,70 +75,142 @@ class _States:
     def keys(self, indexes: range) -> list[str]:
         return list(content_keys(self._kind, self._rows.slice(indexes.start, len(indexes))).to_pylist())
 
-    def keys_from(self, index: int, step: int) -> list[str]:
-        """Return the keys of a state and of those before it (``step`` -1) or after it (``step`` 1), nearest first."""
-        if step > 0:
-            return self.keys(range(index, index + _COMPARED_ROWS))
-        return self.keys(range(max(0, index + 1 - _COMPARED_ROWS), index + 1))[::-1]
+    def is_undated(self, index: int) -> bool:
+        return bool(is_undated(self._rows.slice(index, 1))[0])
+
+    def has_sequence(self, index: int) -> bool:
+        return "sequence" in self._rows.column_names and self._rows["sequence"][index].is_valid
+
+    def run_keys(self, index: int, step: int) -> list[str]:
+        """Return the keys of a state and of its run before it (``step`` -1) or after it (1), nearest first."""
+        last = index
+        while abs(last - index) < _COMPARED_ROWS and self._is_next(last, step):
+            last += step
+        return self.keys(range(min(index, last), max(index, last) + 1))[::step]
+
+    def _is_next(self, index: int, step: int) -> bool:
+        return 0 <= index + step < len(self._numbers) and self._numbers[index + step] == self._numbers[index] + step
+
+
+class _Join(NamedTuple):
+    """Where the offered states of a hole begin or end.
+
+    Attributes:
+        index: that of its first state, or of the first one after it. None if it must be estimated from the lag.
+        doubt_ns: for how long from the edge the result may be wrong.
+    """
+
+    index: int | None
+    doubt_ns: int = 0
 
 
 class _Edges:
-    """Attributes:
-    times: the time that each offered state gets.
-    is_copy: which offered states lie in a hole although they are stored.
-    is_new: which of them belong between the stored states at a hole's edges.
+    """Aligns one hole after the other.
+
+    Attributes:
+        times: the time that each offered state gets.
+        is_outside: which offered states belong outside the hole in which their times lie, unless they are new.
+        is_stored: which of them are certainly stored, by their sequence numbers.
+        is_new: which of them belong between the stored states at a hole's edges.
     """
 
-    def __init__(self, offered: _States, stored: _States, undeleted: Sequence[Range]) -> None:
+    def __init__(self, batch: CopyBatch, page: Range, offered: _States, stored: _States) -> None:
+        self._batch = batch
+        self._page = page
         self._offered = offered
         self._stored = stored
-        self._undeleted = undeleted
+        self._lag_ns = 0
+        """How much later the source has received the last stored state whose copy was certain."""
         self.times = offered.times.copy()
-        self.is_copy = np.zeros(len(offered.times), bool)
+        self.is_outside = np.zeros(len(offered.times), bool)
+        self.is_stored = np.zeros(len(offered.times), bool)
         self.is_new = np.zeros(len(offered.times), bool)
+        self.unjoined: list[Range] = []
 
     def align(self, hole: Range) -> None:
+        for part in self._between_runs(hole):
+            self._align_part(part)
+
+    def _between_runs(self, hole: Range) -> Iterator[Range]:
+        """Split a hole at the stored runs in it, which prove no time. Like the hole, a part includes both instants."""
+        starts_ns = self._stored.run_starts_ns
+        start_ns = hole.start_ns
+        for time_ns in np.unique(starts_ns[(starts_ns > hole.start_ns) & (starts_ns < hole.end_ns - 1)]).tolist():
+            yield Range(start_ns, time_ns + 1)
+            start_ns = time_ns
+        yield Range(start_ns, hole.end_ns)
+
+    def _align_part(self, hole: Range) -> None:
         offered = self._offered
-        inside = offered.indexes(hole.start_ns, hole.end_ns)
-        # A hole includes the instant of the first state after it.
-        last_instant_ns = hole.end_ns - 1
-        following = self._stored.index(last_instant_ns)
-        start = self._align_start(hole, inside, following - 1)
-        stop = self._align_end(hole, inside, following)
+        end_ns = hole.end_ns - 1
+        following = self._stored.index(end_ns)
         # The last second of a lost connection is missing, although its states are stored.
         free_ns = max(hole.start_ns, int(self._stored.times[following - 1]) + 1) if following else hole.start_ns
-        if free_ns >= last_instant_ns:
-            return
-        start = offered.index(free_ns) if start is None else start
-        stop = offered.index(last_instant_ns) if stop is None else stop
-        places = np.arange(start, stop)
-        places = places[range_indices(self._undeleted, offered.times[places]) >= 0]
-        self.times[places] = np.clip(offered.times[places], free_ns, last_instant_ns - 1)
-        self.is_new[places] = True
+        # Deleted states must stay out, so an edge next to them is not joined.
+        start = _Join(None) if self._is_deleted(free_ns - 1) else self._join_start(hole, following - 1, free_ns)
+        end = _Join(None) if self._is_deleted(hole.end_ns) else self._join_end(hole, following)
+        # An edge is judged by the page that holds it, because another page may lack the states around it.
+        if start.doubt_ns and self._page.start_ns <= free_ns < self._page.end_ns:
+            self.unjoined.append(Range(hole.start_ns, min(free_ns + start.doubt_ns, hole.end_ns)))
+        if end.doubt_ns and self._page.start_ns <= end_ns < self._page.end_ns:
+            self.unjoined.append(Range(max(hole.start_ns, end_ns - end.doubt_ns), hole.end_ns))
+        first = offered.index(free_ns + self._lag_ns) if start.index is None else start.index
+        stop = offered.index(hole.end_ns + self._lag_ns) if end.index is None else end.index
+        self.is_outside[offered.index(max(hole.start_ns, free_ns - 1)) : offered.index(hole.end_ns)] = True
+        if free_ns < end_ns:
+            self.times[first:stop] = np.clip(offered.times[first:stop], free_ns, end_ns - 1)
+            self.is_new[first:stop] = True
+        elif first < stop:
+            self.unjoined.append(hole)
 
-    def _align_start(self, hole: Range, inside: range, last: int) -> int | None:
-        """Mark the copies up to stored state ``last``. Return the first offered state after it, if that is known."""
-        earliest = self._offered.index(hole.start_ns - RECEIPT_LAG_NS)
-        if last < 0 or self._stored.times[last] < hole.start_ns - 2 * RECEIPT_LAG_NS:
-            return earliest
-        if (copy := self._find_copy(last, -1)) is None:
-            return None
+    def _is_deleted(self, time_ns: int) -> bool:
+        return bool(intersect(Range(time_ns, time_ns + 1), self._batch.deleted))
+
+    def _join_start(self, hole: Range, last: int, free_ns: int) -> _Join:
+        """Find the first offered state after the stored one with the index ``last``."""
+        offered = self._offered
+        before = Range(free_ns - RECEIPT_LAG_NS, free_ns)
+        if last < 0 or self._stored.times[last] < before.start_ns - RECEIPT_LAG_NS:
+            if subtract(before, self._batch.proved):
+                return _Join(offered.index(free_ns))
+            # No state has come for a while, so none that the source has received just before the hole is stored.
+            return _Join(offered.index(before.start_ns), self._uncovered_ns(before))
+        if not self._stored.is_undated(last):
+            return _Join(offered.index(free_ns))
         last_ns = int(self._stored.times[last])
-        first = max(inside.start, self._offered.index(last_ns - RECEIPT_LAG_NS))
-        self._mark_copies(range(first, min(copy + 1, inside.stop)), last_ns - 2 * RECEIPT_LAG_NS, last_ns + 1)
-        return max(earliest, copy + 1)
+        near = Range(last_ns - 2 * RECEIPT_LAG_NS, last_ns + 1)
+        self._mark(self.is_outside, offered.indexes(max(hole.start_ns, last_ns - RECEIPT_LAG_NS), free_ns), near)
+        copy, doubt_ns = self._find_copy(last, -1)
+        if copy is None:
+            if self._stored.has_sequence(last):
+                self._mark(self.is_stored, offered.indexes(last_ns - RECEIPT_LAG_NS, last_ns + RECEIPT_LAG_NS), near)
+            return _Join(None, doubt_ns)
+        uncovered_ns = self._uncovered_ns(Range(int(offered.times[copy]) + 1, free_ns))
+        return _Join(max(offered.index(before.start_ns), copy + 1), max(doubt_ns, uncovered_ns))
 
-    def _align_end(self, hole: Range, inside: range, first: int) -> int | None:
-        """Mark the copies from stored state ``first`` on. Return the index of its own copy, if that is known."""
-        if first == len(self._stored.times) or self._stored.times[first] >= hole.end_ns + RECEIPT_LAG_NS:
-            return None
-        if (copy := self._find_copy(first, 1)) is None:
-            return None
-        first_ns = int(self._stored.times[first])
+    def _join_end(self, hole: Range, first: int) -> _Join:
+        """Find the offered copy of the stored state with the index ``first``."""
+        offered = self._offered
+        stored = self._stored
+        is_near = first < len(stored.times) and stored.times[first] < hole.end_ns + RECEIPT_LAG_NS
+        if not (is_near and stored.is_undated(first)):
+            return _Join(offered.index(hole.end_ns))
+        first_ns = int(stored.times[first])
+        copy, doubt_ns = self._find_copy(first, 1)
+        if copy is None:
+            if stored.has_sequence(first):
+                near = Range(first_ns, first_ns + 2 * RECEIPT_LAG_NS)
+                self._mark(self.is_stored, offered.indexes(first_ns - RECEIPT_LAG_NS, first_ns + RECEIPT_LAG_NS), near)
+            return _Join(None, doubt_ns)
+        uncovered_ns = self._uncovered_ns(Range(hole.end_ns, int(offered.times[copy])))
         # The earlier copy of a repeated state is kept, because it tells when that state began.
-        copies_from = copy + self._is_repeated(first, copy)
-        self._mark_copies(range(max(copies_from, inside.start), inside.stop), first_ns, first_ns + 2 * RECEIPT_LAG_NS)
-        return copy
+        is_kept = self._is_repeated(first, copy) and offered.times[copy] >= hole.start_ns
+        return _Join(copy + 1 if is_kept else copy, max(doubt_ns, uncovered_ns))
+
+    def _uncovered_ns(self, outside: Range) -> int:
+        """Return the length of a range whose offered states move into the hole, if the source may lack some of them."""
+        is_uncovered = outside.start_ns < outside.end_ns and subtract(outside, self._batch.offered.covered)
+        return outside.end_ns - outside.start_ns if is_uncovered else 0
 
     def _is_repeated(self, first: int, copy: int) -> bool:
         """Return whether a stored state is an old one, with which a new subscription has begun."""
@@ -139,21 +219,33 @@ class _Edges:
         usual_lag_ns = ours[1] - theirs[1] if len(ours) == len(theirs) == 2 else 0
         return bool(ours[0] - theirs[0] - usual_lag_ns >= DISORDER_NS)
 
-    def _mark_copies(self, indexes: range, start_ns: int, end_ns: int) -> None:
+    def _mark(self, marks: npt.NDArray[np.bool_], indexes: range, stored_within: Range) -> None:
+        """Mark those of some offered states whose content is stored in a time range."""
         if indexes:
-            stored = set(self._stored.keys(self._stored.indexes(start_ns, end_ns)))
-            self.is_copy[indexes.start : indexes.stop] |= [key in stored for key in self._offered.keys(indexes)]
+            stored = set(self._stored.keys(self._stored.indexes(stored_within.start_ns, stored_within.end_ns)))
+            marks[indexes.start : indexes.stop] |= [key in stored for key in self._offered.keys(indexes)]
 
-    def _find_copy(self, index: int, step: int) -> int | None:
-        """Return the offered copy of a stored state: the one with the most equal neighbors, and then the nearest."""
+    def _find_copy(self, index: int, step: int) -> tuple[int | None, int]:
+        """Return the offered copy of a stored state, and by how much time another one might be the true copy."""
+        times = self._offered.times
         time_ns = int(self._stored.times[index])
-        wanted = self._stored.keys_from(index, step)
+        wanted = self._stored.run_keys(index, step)
         near = self._offered.indexes(time_ns - RECEIPT_LAG_NS, time_ns + RECEIPT_LAG_NS)
         around = range(max(0, near.start - _COMPARED_ROWS), near.stop + _COMPARED_ROWS)
         keys = dict(enumerate(self._offered.keys(around), around.start))
-
-        def likeness(copy: int) -> tuple[int, int]:
-            equal = sum(keys.get(copy + step * distance) == key for distance, key in enumerate(wanted))
-            return equal, -abs(int(self._offered.times[copy]) - time_ns)
-
-        return max((one for one in near if keys[one] == wanted[0]), key=likeness, default=None)
+        if not (candidates := [one for one in near if keys[one] == wanted[0]]):
+            return None, RECEIPT_LAG_NS
+        scores = [sum(keys.get(one + step * n) == key for n, key in enumerate(wanted)) for one in candidates]
+        highest = max(scores)
+        best = [one for one, score in zip(candidates, scores, strict=True) if score == highest]
+        copy = min(best, key=lambda one: (abs(int(times[one]) - time_ns - self._lag_ns), step * one))
+        # If the source lacks some of the compared states, the true copy may not have the best score.
+        possible = best if highest == len(wanted) else candidates
+        # An equal time of receipt shows that the source is the same recording.
+        possible = [one for one in best if times[one] == time_ns] or possible
+        if len(possible) > 1:
+            return copy, int(times[possible[-1]] - times[possible[0]]) + 1
+        [copy] = possible
+        if step < 0 or not self._is_repeated(index, copy):
+            self._lag_ns = int(times[copy]) - time_ns
+        return copy, 0

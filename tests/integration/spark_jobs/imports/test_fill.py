@@ -5,6 +5,7 @@ import random
 import shutil
 import time
 from decimal import Decimal
+from itertools import pairwise
 from pathlib import Path
 
 import click
@@ -21,7 +22,7 @@ from relay.model.books.levels import PriceLevels
 from relay.model.books.stored import missing_of
 from relay.model.id_series import SERIES_STEP
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
-from relay.model.ranges import Range, subtract_all
+from relay.model.ranges import Range, intersect, subtract_all
 from relay.model.times import format_ns
 from relay.supervisor.folder.backup import back_up
 from relay.tables.backup.rebuild import rebuild_catalog
@@ -435,6 +436,51 @@ def test_quotes_without_an_exchange_time_are_joined_by_their_content(
     assert stored_amounts(ours) == amounts
     assert ours.missing() == {}
     assert ours.fill(theirs.data)[BYBIT, "quote"]["added"] == 0
+
+
+@pytest.mark.parametrize(("our_ms", "their_ms"), [(320, 20), (20, 320)])
+def test_a_connection_with_a_single_quote_is_joined_on_both_sides(ours, theirs, our_ms, their_ms):
+    ours.store(QUOTE, received_quotes([range(300), [350], range(400, 900)], our_ms * MS))
+    theirs.store(QUOTE, received_quotes([range(900)], their_ms * MS))
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == list(range(1, 901))
+    assert ours.missing() == {}
+
+
+def test_an_edge_stays_missing_if_several_quotes_of_the_source_could_be_the_stored_one(ours, theirs):
+    options = {"has_sequences": False, "amount_of": lambda serial: 1 + serial % 2 if serial < 400 else serial}
+    ours.store(QUOTE, received_quotes([range(300), range(700, 900)], 20 * MS, **options))
+    theirs.store(QUOTE, received_quotes([range(900)], 45 * MS, **options))
+    ours.fill(theirs.data)
+    [edge] = ours.missing()[BYBIT, "quote"]
+    assert edge.start_ns == START_NS + 3_010 * MS
+    assert edge.end_ns < START_NS + 3_100 * MS
+
+
+@pytest.mark.parametrize(("our_ms", "their_ms"), [(320, 20), (20, 320)])
+@pytest.mark.parametrize("lost", [range(310, 320), range(380, 390), range(300, 400), range(297, 300), range(400, 403)])
+def test_a_sources_own_hole_near_an_edge_hides_no_loss_and_repeats_no_quote(ours, theirs, lost, our_ms, their_ms):
+    ours.store(QUOTE, received_quotes([range(300), range(400, 900)], our_ms * MS))
+    theirs.store(QUOTE, received_quotes([range(lost.start), range(lost.stop, 900)], their_ms * MS))
+
+    ours.fill(theirs.data)
+
+    amounts = stored_amounts(ours)
+    assert amounts == sorted(set(amounts))
+    rows = ours.rows(QUOTE, BYBIT)
+    for before, after in pairwise(rows):
+        if after["sequence"] != before["sequence"] + 1:
+            assert intersect(Range(before["time_ns"], after["time_ns"] + 1), ours.missing()[BYBIT, "quote"])
+
+
+@pytest.mark.parametrize(("our_ms", "their_ms"), [(920, 20), (20, 920)])
+def test_deleted_quotes_stay_out_although_the_source_has_received_them_at_other_times(ours, theirs, our_ms, their_ms):
+    ours.store(QUOTE, received_quotes([range(300), range(400, 900)], our_ms * MS))
+    theirs.store(QUOTE, received_quotes([range(900)], their_ms * MS))
+    start, end = (format_ns(START_NS + (serial * 10 + our_ms) * MS) for serial in (450, 550))
+    ours.run(data, "delete", BYBIT, "--start", start, "--end", end, "--yes")
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == [*range(1, 451), *range(551, 901)]
 
 
 def test_the_stored_quotes_of_a_connections_last_second_are_not_filled_again(ours, theirs):
