@@ -59,7 +59,7 @@ def test_a_declared_convention_is_no_difference(ticker, bursts, seed):
 @pytest.mark.parametrize("bursts", [1, 8])
 @pytest.mark.parametrize("ticker", CONVENTIONS)
 def test_each_convention_changes_the_candles_of_a_fixed_seed(ticker, bursts):
-    """With a rare other seed, no trade is close enough to a minute's end for that."""
+    """With a rare other seed, it happens to change none."""
     trades, candles = CONVENTIONS[ticker](made_up_fills(1, START_NS, 60, bursts=bursts))
     assert candles != candles_of(trades)
 
