@@ -78,7 +78,8 @@ def command(
     TICKER may be a pattern or an asset. The markets that it stands for are shown before anything is deleted.
 
     Recordings do not fetch the deleted time again; history, ticks with fetch, and an import do store them again.
-    With --source, recordings may fill that time again.
+    With --source, recordings may fill that time again. An import with --fill skips deleted time, unless you have
+    removed its marker with `relay data deletions --drop`.
     """
     from relay.tables.rows.deleted import KIND_OF_TABLE, Deletion
 
