@@ -12,13 +12,11 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
-from pyiceberg.conversions import from_bytes
 from pyiceberg.io import FileIO
-from pyiceberg.manifest import DataFile
+from pyiceberg.manifest import DataFile, ManifestFile
 from pyiceberg.schema import Schema
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
-from pyiceberg.types import LongType
 
 from relay.model.evidence import LOSS_NUMBER
 from relay.model.periods import SECOND_NS
@@ -50,7 +48,7 @@ def may_mark_loss(schema: Schema, file: DataFile) -> bool:
     if (file.null_value_counts or {}).get(numbers) == file.record_count:
         return False
     lower = (file.lower_bounds or {}).get(numbers)
-    return lower is None or from_bytes(LongType(), lower) <= LOSS_NUMBER
+    return lower is None or int.from_bytes(lower, "little", signed=True) <= LOSS_NUMBER
 
 
 def losses_after(version: TableMetadata, io: FileIO) -> list[MarkedLoss]:
@@ -75,7 +73,7 @@ def unreadable_files_of_marks(version: TableMetadata, later: Iterable[str], io: 
     Args:
         later: the metadata files of those versions.
     """
-    listed = {}
+    listed: dict[str, DataFile] = {}
     for location in later:
         with suppress(*DAMAGE, DamagedTableError):
             listed |= {file.file_path: file for file in _current_files(read_metadata(io.new_input(location)), io)}
@@ -91,7 +89,7 @@ def _current_files(version: TableMetadata, io: FileIO) -> Iterator[DataFile]:
 
 def _data_files(snapshots: Iterable[Snapshot], io: FileIO) -> Iterator[DataFile]:
     """Yield the files that the readable manifests of some snapshots list."""
-    manifests = {}
+    manifests: dict[str, ManifestFile] = {}
     for snapshot in snapshots:
         with suppress(*DAMAGE, DamagedTableError):
             manifests |= {one.manifest_path: one for one in checked_manifests(snapshot, io)}

@@ -96,11 +96,11 @@ class _Join(NamedTuple):
     """Where the offered states of a hole begin or end.
 
     Attributes:
-        index: that of its first state, or of the first one after it. None if it must be estimated from the lag.
+        place: the index of its first state, or of the first one after it. None if it must be estimated from the lag.
         doubt_ns: for how long from the edge the result may be wrong.
     """
 
-    index: int | None
+    place: int | None
     doubt_ns: int = 0
 
 
@@ -154,8 +154,8 @@ class _Edges:
             self.unjoined.append(Range(hole.start_ns, min(free_ns + start.doubt_ns, hole.end_ns)))
         if end.doubt_ns and self._page.start_ns <= end_ns < self._page.end_ns:
             self.unjoined.append(Range(max(hole.start_ns, end_ns - end.doubt_ns), hole.end_ns))
-        first = offered.index(free_ns + self._lag_ns) if start.index is None else start.index
-        stop = offered.index(hole.end_ns + self._lag_ns) if end.index is None else end.index
+        first = offered.index(free_ns + self._lag_ns) if start.place is None else start.place
+        stop = offered.index(hole.end_ns + self._lag_ns) if end.place is None else end.place
         self.is_outside[offered.index(max(hole.start_ns, free_ns - 1)) : offered.index(hole.end_ns)] = True
         if free_ns < end_ns:
             self.times[first:stop] = np.clip(offered.times[first:stop], free_ns, end_ns - 1)
