@@ -81,6 +81,9 @@ class _States:
     def has_sequence(self, index: int) -> bool:
         return "sequence" in self._rows.column_names and self._rows["sequence"][index].is_valid
 
+    def is_imported(self, index: int) -> bool:
+        return bool(self._rows["imported_from"][index].is_valid)
+
     def run_keys(self, index: int, step: int) -> list[str]:
         """Return the keys of a state and of its run before it (``step`` -1) or after it (1), nearest first."""
         last = index
@@ -144,6 +147,10 @@ class _Edges:
         offered = self._offered
         end_ns = hole.end_ns - 1
         following = self._stored.index(end_ns)
+        if self._is_earlier_join(following):
+            self.is_outside[offered.index(hole.start_ns) : offered.index(hole.end_ns)] = True
+            self.unjoined.append(hole)
+            return
         # The last second of a lost connection is missing, although its states are stored.
         free_ns = max(hole.start_ns, int(self._stored.times[following - 1]) + 1) if following else hole.start_ns
         # Deleted states must stay out, so an edge next to them is not joined.
@@ -162,6 +169,17 @@ class _Edges:
             self.is_new[first:stop] = True
         elif first < stop:
             self.unjoined.append(hole)
+
+    def _is_earlier_join(self, following: int) -> bool:
+        """Return whether the time before a stored state may be an uncertain join that an earlier fill has left.
+
+        That fill may have moved or repeated states there, so without sequence numbers their copies cannot be found.
+        """
+        stored = self._stored
+        if not 0 < following < len(stored.times) or stored.has_sequence(following):
+            return False
+        is_short = stored.times[following] - stored.times[following - 1] <= RECEIPT_LAG_NS
+        return bool(is_short and (stored.is_imported(following - 1) or stored.is_imported(following)))
 
     def _is_deleted(self, time_ns: int) -> bool:
         return bool(intersect(Range(time_ns, time_ns + 1), self._batch.deleted))

@@ -456,6 +456,11 @@ def test_an_edge_stays_missing_if_several_quotes_of_the_source_could_be_the_stor
     assert edge.start_ns == START_NS + 3_010 * MS
     assert edge.end_ns < START_NS + 3_100 * MS
 
+    amounts = stored_amounts(ours)
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == amounts
+    assert ours.missing() == {(BYBIT, "quote"): [edge]}
+
 
 @pytest.mark.parametrize(("our_ms", "their_ms"), [(320, 20), (20, 320)])
 @pytest.mark.parametrize("lost", [range(310, 320), range(380, 390), range(300, 400), range(297, 300), range(400, 403)])
