@@ -12,7 +12,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.kinds.registry import KINDS
+from relay.errors import RetryableError
+from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.kinds.registry import BOOK, KINDS
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
@@ -64,10 +66,14 @@ def append_late_states(batch: LateStateBatch) -> MatchedRows:
 
 
 def rematch_stale_batch(batch: StaleBatch) -> Iterator[MatchedRows]:
-    """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans."""
+    """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans.
+
+    Raises:
+        RetryableError: some rows now belong in the table of late states, which only a new micro-batch can write.
+    """
     rows = batch.table.read_files(batch.written.files)
     if not batch.written.fetched_ns:
-        yield append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, late_before_ns=TIME_NS_MAX))
+        yield append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, TIME_NS_MAX, _refuse_misplaced))
     for ticker, fetched_ns in batch.written.fetched_ns.items():
         own = rows.filter(pc.equal(rows["ticker"], ticker))
         yield deduplicate_fetched(batch.table, own, PendingWrite(fetched_ns={ticker: fetched_ns}))
@@ -78,6 +84,12 @@ def deduplicate_fetched(table: TableVersion, rows: pa.Table, pending: PendingWri
     [fetched_ns] = pending.fetched_ns.values()
     rows = without_blocked_rows(table.name, rows, table.metadata.properties, fetched_ns=fetched_ns)
     return _deduplicated(_with_full_lookup(table, rows), rows, pending)
+
+
+def _refuse_misplaced(rows: pa.Table) -> None:
+    raise RetryableError(
+        f"an import has just stored rows of {rows['ticker'][0]} for the time of this micro-batch, which is repeated"
+    )
 
 
 def _with_full_lookup(table: TableVersion, rows: pa.Table) -> TableVersion:
@@ -93,14 +105,35 @@ def _deduplicated(table: TableVersion, rows: pa.Table, pending: PendingWrite) ->
     rows = rows.combine_chunks()
     new = _first_row_per_number(rows, key)
     with storage_errors(f"reading market.{table.name}"):
-        stored = _stored_keys(table, rows).cast(new.select(key).schema)
+        stored = _stored_keys(table, rows)
     pending.highest = _last_numbers(new, table.number)
     if len(stored):
-        stored = stored.sort_by([(name, "ascending") for name in key])
+        _contest_later_states(table, rows, stored, pending)
+        stored = stored.select(key).cast(new.select(key).schema).sort_by([(name, "ascending") for name in key])
         for ticker, number in _last_numbers(stored, table.number).items():
             pending.highest[ticker] = max(number, pending.highest[ticker])
         new = _without_stored(new, stored, key, has_one_ticker=len(pending.highest) == 1)
     return MatchedRows(rows, pending, new["row"], may_share=True)
+
+
+def _contest_later_states(table: TableVersion, rows: pa.Table, stored: pa.Table, pending: PendingWrite) -> None:
+    """Note up to when stored states are ahead of a feed, whose rows must be looked up until it has passed them.
+
+    Numbers do not show that: a run that waited for the sink may be higher than the one that a fill has stored over it.
+    """
+    kind = KINDS[KIND_OF_TABLE[table.name]]
+    if not kind.has_state or kind is BOOK or kind.storage.table != table.name:
+        return
+    reached = _last_times(rows)
+    for ticker, time_ns in _last_times(stored).items():
+        if time_ns > reached[ticker]:
+            known_ns = max(pending.contested.get(ticker, 0), table.contested.get(ticker, 0))
+            pending.contested[ticker] = max(time_ns + RECEIPT_LAG_NS, known_ns)
+
+
+def _last_times(rows: pa.Table) -> dict[str, int]:
+    last = rows.group_by("ticker", use_threads=False).aggregate([("time_ns", "max")])
+    return dict(zip(last["ticker"].to_pylist(), last["time_ns_max"].to_pylist(), strict=True))
 
 
 def _last_numbers(keys: pa.Table, number: str) -> dict[str, int]:
@@ -119,7 +152,7 @@ def _without_stored(new: pa.Table, stored: pa.Table, key: tuple[str, str], *, ha
 
 
 def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
-    """Return the stored keys that the rows may repeat.
+    """Return the stored keys that the rows may repeat, with their times.
 
     Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan.
     """
@@ -127,7 +160,7 @@ def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
     highest = [table.highest.get(ticker, INT64_MAX) for ticker in tickers.dictionary.to_numpy(zero_copy_only=False)]
     is_uncertain = rows[table.number].to_numpy() <= np.array(highest, np.int64)[tickers.indices.to_numpy()]
     if not is_uncertain.any():
-        return rows.select(["ticker", table.number]).slice(0, 0)
+        return rows.select(["ticker", table.number, "time_ns"]).slice(0, 0)
     uncertain = rows.select(["ticker", "time_ns"]).filter(is_uncertain)
     names = pc.unique(uncertain["ticker"]).to_pylist()
     times = pc.min_max(uncertain["time_ns"]).as_py()
@@ -136,7 +169,7 @@ def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
     within = Range(max(0, times["min"] - _DISORDER_NS), end_ns)
     storage = SERIES_TABLES[table.name]
     columns = storage.number_columns.append(storage.columns.field("ticker"))
-    return table.snapshot().read_many(names, within, columns).select(["ticker", table.number])
+    return table.snapshot().read_many(names, within, columns)
 
 
 def _first_row_per_number(rows: pa.Table, key: tuple[str, str]) -> pa.Table:

@@ -234,8 +234,11 @@ class _Edges:
         """Return whether a stored state is an old one, with which a new subscription has begun."""
         ours = self._stored.times[first : first + 2]
         theirs = self._offered.times[copy : copy + 2]
-        usual_lag_ns = ours[1] - theirs[1] if len(ours) == len(theirs) == 2 else 0
-        return bool(ours[0] - theirs[0] - usual_lag_ns >= DISORDER_NS)
+        following = self._stored.keys(range(first + 1, first + 2))
+        # The next states show the lag only if they are the same: either side may have lost what came next.
+        is_same = bool(following) and following == self._offered.keys(range(copy + 1, copy + 2))
+        lag_ns = theirs[1] - ours[1] if is_same else self._lag_ns
+        return bool(ours[0] - theirs[0] + lag_ns >= DISORDER_NS)
 
     def _mark(self, marks: npt.NDArray[np.bool_], indexes: range, stored_within: Range) -> None:
         """Mark those of some offered states whose content is stored in a time range."""

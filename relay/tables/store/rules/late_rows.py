@@ -1,7 +1,7 @@
 """Drops a feed's late rows if the table has meanwhile got them from a file or a fetch, under other numbers.
 
-Rows may wait for hours in the event log or in an ingestor's spill, where a fetch or a fill cannot see them. Books and
-other states need none of this: where their runs overlap, a read follows one.
+Rows may wait for hours in the event log or in an ingestor's spill, where a fetch or a fill cannot see them. Books need
+none of this, because a read follows one run. ``overlapping_runs`` compares the other states.
 """
 
 from __future__ import annotations

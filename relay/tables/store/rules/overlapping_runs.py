@@ -36,8 +36,8 @@ class DeduplicatedRows(NamedTuple):
 
     Attributes:
         contested: by ticker, the time up to which stored rows of other runs may duplicate rows of its newest run.
-        misplaced: the states without an exchange time that lie in another run's time, but are no proved copies. A
-            wrong clock may have put them there, so they belong in the table of late states.
+        misplaced: the states without an exchange time that lie in another run's time or next to imported rows, but are
+            no proved copies. They may be new, so they belong in the table of late states.
     """
 
     rows: pa.Table
@@ -78,7 +78,7 @@ def without_overlaps(
         is_kept[places[own]] = runs.resolve()
         is_misplaced[places[own]] = runs.misplaced()
         if contested_ns := runs.overlap_until_ns(highest.get(ticker, 0)):
-            reach[ticker] = contested_ns
+            reach[ticker] = max(contested_ns, contested.get(ticker, 0))
     misplaced = rows.filter(is_misplaced) if kind.late is not None and is_misplaced.any() else None
     return DeduplicatedRows(rows if is_kept.all() else rows.filter(is_kept), reach, misplaced)
 
@@ -164,6 +164,7 @@ class _TickerRuns:
         self._numbers = numbers
         self._times = self._combined_column("time_ns")[self._firsts]
         self._received = self._combined_column("received_ns")[self._firsts]
+        self._offsets = self._combined_column("log_offset")[self._firsts]
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
         self._is_copy = np.zeros(len(numbers), bool)
@@ -173,9 +174,10 @@ class _TickerRuns:
 
     def resolve(self) -> Any:
         """Return which offered rows to keep. The newest run is decided first, so that it gets no gaps."""
+        is_near_import = self._is_near_import()
         for run in reversed(self._runs):
             if not self._is_stored[run].all():
-                self._is_kept[run] = self._is_stored[run] | ~self._is_in_other_run(run)
+                self._is_kept[run] = self._is_stored[run] | ~(self._is_in_other_run(run) | is_near_import[run])
         return self._of_offered(self._is_kept)
 
     def misplaced(self) -> Any:
@@ -191,6 +193,25 @@ class _TickerRuns:
         if not len(times) or times.max() < self._times[self._runs[-1]].min():
             return 0
         return int(times.max()) + RECEIPT_LAG_NS
+
+    def _is_near_import(self) -> Any:
+        """Return which states without an exchange time have an imported row as a close stored neighbor.
+
+        A fill cannot see the rows that still wait for the sink, so it may have stored another site's copies of them.
+        The two sites' times of receipt do not show which rows are copies, or in which order the others belong.
+        """
+        is_near = np.zeros(len(self._times), bool)
+        if not self._kind.has_state or (self._offsets >= 0).all():
+            return is_near
+        stored = np.flatnonzero(self._is_stored)
+        if not len(stored):
+            return is_near
+        stored = stored[np.argsort(self._times[stored], kind="stable")]
+        following = self._times[stored].searchsorted(self._times, "right")
+        for places in (following - 1, following):
+            neighbors = stored.take(places, mode="clip")
+            is_near |= (self._offsets[neighbors] < 0) & (abs(self._times[neighbors] - self._times) < RECEIPT_LAG_NS)
+        return is_near & (self._times == self._received)
 
     def _is_in_other_run(self, run: slice) -> Any:
         times = self._times[run]
@@ -214,7 +235,7 @@ class _TickerRuns:
 
         The run's other rows are then those that the other site has lost.
         """
-        if (self._combined_column("log_offset")[self._firsts][theirs] >= 0).any():
+        if (self._offsets[theirs] >= 0).any():
             return False
         times = self._times[run]
         is_within = (times > self._times[theirs].min()) & (times < self._times[theirs].max())
@@ -244,8 +265,7 @@ class _TickerRuns:
 
     def _is_logged_before(self, run: slice, theirs: Any) -> Any:
         """Return which rows of a run a smaller micro-batch would have stored before any row of another."""
-        offsets = self._combined_column("log_offset")[self._firsts]
-        return (offsets[run] < offsets[theirs].min()) & ~self._is_stored[theirs].any()
+        return (self._offsets[run] < self._offsets[theirs].min()) & ~self._is_stored[theirs].any()
 
     def _is_unmatchable(self, run: slice, *, from_ns: int) -> Any:
         """Return which states from a time on have neither an exchange time nor a sequence.

@@ -34,10 +34,8 @@ from relay.tables.reader import open_tables
 from relay.tables.rows.loss_marks import loss_row
 from relay.tables.rows.spans import spans_table
 from relay.tables.schema import SPANS_TABLE
-from relay.tables.store.batches import FeedBatch
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.rules import copy_books, copy_rows
-from relay.tables.store.write import Policy, store
 from relay.tables.verify.marks import Finding, store_findings
 from relay_client.cli.data import command as data
 from relay_client.stored.tick_flows import read_completeness_and_rows
@@ -504,19 +502,6 @@ def test_a_state_that_a_new_subscription_repeats_is_filled_at_the_time_when_it_b
     theirs.store(QUOTE, received_quotes([sent], 45 * MS, has_sequences=False, amount_of=amount_of))
     ours.fill(theirs.data)
     assert stored_amounts(ours) == [*range(1, 401), 700, *range(700, 900)]
-
-
-@pytest.mark.parametrize("is_dated", [True, False])
-def test_a_lagging_sink_stores_the_quotes_that_a_fill_of_their_time_has_lacked(ours, theirs, is_dated):
-    recorded = received_quotes([range(600)], 20 * MS, is_dated=is_dated)
-    ours.store(QUOTE, recorded[:100])
-    theirs.store(QUOTE, received_quotes([[*range(50, 200), *range(205, 400)]], 22 * MS, is_dated=is_dated))
-    ours.fill(theirs.data)
-
-    batch = FeedBatch(ours.writer.version("quotes"), recorded[100:], late_before_ns=time.time_ns())
-    ours.writer.commit_series("quotes", [store(batch, Policy.APPEND)])
-
-    assert stored_amounts(ours) == list(range(1, 601))
 
 
 def test_no_fill_makes_late_quotes_complete(ours, theirs):
