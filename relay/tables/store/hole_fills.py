@@ -77,8 +77,8 @@ class RunNumberAllocator:
         choices = [wanted, *(high + 2 for _, high in taken), *(low - count - 1 for low, _ in taken)]
         if lowest is not None:
             choices = [one for one in choices if one > lowest]
-        free = (one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
-        return min(free, key=lambda one: abs(one - wanted))
+        choices.sort(key=lambda one: abs(one - wanted))
+        return next(one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
 
 
 def with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:
