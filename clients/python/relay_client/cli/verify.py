@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +31,7 @@ _WITNESS_ADVICE = {
     "quote": "to agree, most of it needs the book as a witness",
     "book": "to agree, most of it needs the quotes as a witness",
 }
+_ADVICE_AFTER_FETCH = _WITNESS_ADVICE | {"tick": "to agree, most of it needs candles, which settle in ten minutes"}
 _NO_WITNESS = "this data kind has no exact witness"
 
 
@@ -83,7 +84,8 @@ def command(
     if as_json:
         click.echo(json.dumps([day.as_json() for day in days]))
     else:
-        details = (line for day in days for line in _format_day_lines(day))
+        advice = _ADVICE_AFTER_FETCH if fetch else _WITNESS_ADVICE
+        details = (line for day in days for line in _format_day_lines(day, advice))
         click.echo(escape_control_codes("\n".join([*market_lines(days), "", *details, "", *exchange_lines(days)])))
     if report is not None:
         try:
@@ -94,13 +96,13 @@ def command(
         raise SystemExit(EXIT_DIFFERS)
 
 
-def _format_day_lines(day: VerifiedDay) -> Iterator[str]:
+def _format_day_lines(day: VerifiedDay, advice: Mapping[str, str]) -> Iterator[str]:
     rows = "" if day.rows is None else f", {day.rows:,} rows"
     digest = f", digest {day.digest}" if day.digest else ""
     yield f"{day.ticker} {day.kind} {day.span}: {day.verdict}{rows}{digest}"
     if day.verdict == "unchecked" and day.rows and not day.has_probable_convention:
         share = percent_text(day.witnessed_ns, day.stored_ns)
-        yield f"  values    checked in {share} of the stored time; {_WITNESS_ADVICE.get(day.kind, _NO_WITNESS)}"
+        yield f"  values    checked in {share} of the stored time; {advice.get(day.kind, _NO_WITNESS)}"
     if day.holes:
         yield f"  missing   {describe(day.holes)}"
     yield from (f"  corrected {text}" for text in day.corrections)

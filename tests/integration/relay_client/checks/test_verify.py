@@ -239,6 +239,7 @@ def test_the_report_tells_what_differs_without_prices_or_paths(world, tmp_path):
 def test_fetch_asks_for_the_candles_of_the_traded_time_and_goes_on_without_them(world, monkeypatch):
     monkeypatch.setattr(world.manager, "script", lambda _: (HistoryReadyNotification.ERROR, "EXCHANGE_ERROR", []))
     done = relay(world, "verify", SOUND, "--start=2020-01-01", "--fetch")
+    assert "most of it needs candles, which settle" in done.stdout
     asked = {(one.ticker, one.period_seconds, one.start_time) for one in world.manager.submits}
     assert asked == {(SOUND, 60, START_NS + MINUTE)}
     assert (done.returncode, "EXCHANGE_ERROR" in done.stderr, "differs 0" in done.stdout) == (0, True, True)
