@@ -40,7 +40,9 @@ class RunNumberAllocator:
         self._assigned_runs: list[Run] = []
 
     def numbered(self, rows: pa.Table, *, is_below_time: bool = False, is_newest: bool = False) -> pa.Table:
-        """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time.
+        """Give consecutive numbers to rows that ascend in time. As microseconds, the numbers lie in the rows' time.
+
+        They lie in its middle, because a feed's run that still waits for the sink may have begun with the first row.
 
         Args:
             is_below_time: end below the numbers of any feed's run that begins in the rows' first millisecond or later.
@@ -51,7 +53,12 @@ class RunNumberAllocator:
         wanted = first_ns // 1_000
         if is_below_time:
             wanted -= 1_000 + len(rows)
-        lowest = max((run.last for run in self._runs_at(first_ns)), default=None) if is_newest else None
+        else:
+            wanted += max(0, last_ns // 1_000 - wanted - len(rows)) // 2
+        earlier = [run for run in self._assigned_runs[-1:] if run.last_ns == first_ns]
+        if is_newest:
+            earlier += self._runs_at(first_ns)
+        lowest = max((run.last for run in earlier), default=None)
         first = self._find_free_start_number(first_ns, last_ns, len(rows), wanted, lowest)
         self._assigned_runs.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
         at = rows.schema.get_field_index(self._column)

@@ -2,7 +2,7 @@
 
 Two sites receive a message at different times, so a cut by time would lose or repeat the states at an edge. Instead,
 the stored state at each edge is looked up in the source by its content. The states between the two belong in the hole.
-Where that join is not certain, the time between the stored state and the nearest filled one stays missing.
+Where that join is not certain, the states that may be stored are left out, and their time stays missing.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ __all__ = ["AlignedStates", "aligned_at_edges"]
 
 _COMPARED_ROWS = 32
 """How many states next to an edge are compared. Without a sequence number, one state can occur many times."""
+_IDENTIFYING_ROWS = 4
+"""If fewer of the compared states are equal, the source may lack the true copy and have only a state like it."""
 
 
 class AlignedStates(NamedTuple):
@@ -72,6 +74,13 @@ class _States:
     def indexes(self, start_ns: int, end_ns: int) -> range:
         return range(self.index(start_ns), self.index(end_ns))
 
+    def shared_instants(self, first: int, stop: int) -> npt.NDArray[np.int64]:
+        """Return the times at which one run ends and the next begins, among and next to some states."""
+        part = slice(max(0, first - 1), stop + 1)
+        times = self.times[part]
+        is_shared = (np.diff(self._numbers[part]) != 1) & (np.diff(times) == 0)
+        return np.asarray(times[1:][is_shared], np.int64)
+
     def keys(self, indexes: range) -> list[str]:
         return list(content_keys(self._kind, self._rows.slice(indexes.start, len(indexes))).to_pylist())
 
@@ -80,9 +89,6 @@ class _States:
 
     def has_sequence(self, index: int) -> bool:
         return "sequence" in self._rows.column_names and self._rows["sequence"][index].is_valid
-
-    def is_imported(self, index: int) -> bool:
-        return bool(self._rows["imported_from"][index].is_valid)
 
     def run_keys(self, index: int, step: int) -> list[str]:
         """Return the keys of a state and of its run before it (``step`` -1) or after it (1), nearest first."""
@@ -133,6 +139,10 @@ class _Edges:
     def align(self, hole: Range) -> None:
         for part in self._between_runs(hole):
             self._align_part(part)
+        # No state can be stored between two that have the same time.
+        stored = self._stored
+        for time_ns in stored.shared_instants(stored.index(hole.start_ns), stored.index(hole.end_ns)).tolist():
+            self.unjoined.append(Range(time_ns, time_ns + 1))
 
     def _between_runs(self, hole: Range) -> Iterator[Range]:
         """Split a hole at the stored runs in it, which prove no time. Like the hole, a part includes both instants."""
@@ -147,10 +157,6 @@ class _Edges:
         offered = self._offered
         end_ns = hole.end_ns - 1
         following = self._stored.index(end_ns)
-        if self._is_earlier_join(following):
-            self.is_outside[offered.index(hole.start_ns) : offered.index(hole.end_ns)] = True
-            self.unjoined.append(hole)
-            return
         # The last second of a lost connection is missing, although its states are stored.
         free_ns = max(hole.start_ns, int(self._stored.times[following - 1]) + 1) if following else hole.start_ns
         # Deleted states must stay out, so an edge next to them is not joined.
@@ -167,19 +173,11 @@ class _Edges:
         if free_ns < end_ns:
             self.times[first:stop] = np.clip(offered.times[first:stop], free_ns, end_ns - 1)
             self.is_new[first:stop] = True
+            # The source lacks such an instant, which moves with its states.
+            for time_ns in offered.shared_instants(first, stop).clip(free_ns, end_ns - 1).tolist():
+                self.unjoined.append(Range(time_ns, time_ns + 1))
         elif first < stop:
             self.unjoined.append(hole)
-
-    def _is_earlier_join(self, following: int) -> bool:
-        """Return whether the time before a stored state may be an uncertain join that an earlier fill has left.
-
-        That fill may have moved or repeated states there, so without sequence numbers their copies cannot be found.
-        """
-        stored = self._stored
-        if not 0 < following < len(stored.times) or stored.has_sequence(following):
-            return False
-        is_short = stored.times[following] - stored.times[following - 1] <= RECEIPT_LAG_NS
-        return bool(is_short and (stored.is_imported(following - 1) or stored.is_imported(following)))
 
     def _is_deleted(self, time_ns: int) -> bool:
         return bool(intersect(Range(time_ns, time_ns + 1), self._batch.deleted))
@@ -197,13 +195,19 @@ class _Edges:
             return _Join(offered.index(free_ns))
         last_ns = int(self._stored.times[last])
         near = Range(last_ns - 2 * RECEIPT_LAG_NS, last_ns + 1)
-        self._mark(self.is_outside, offered.indexes(max(hole.start_ns, last_ns - RECEIPT_LAG_NS), free_ns), near)
-        copy, doubt_ns = self._find_copy(last, -1)
+        before_free = offered.indexes(max(hole.start_ns, last_ns - RECEIPT_LAG_NS), free_ns)
+        self.is_outside[self._with_stored_content(before_free, near)] = True
+        copy, is_certain = self._find_copy(last, -1)
         if copy is None:
-            if self._stored.has_sequence(last):
-                self._mark(self.is_stored, offered.indexes(last_ns - RECEIPT_LAG_NS, last_ns + RECEIPT_LAG_NS), near)
-            return _Join(None, doubt_ns)
-        uncovered_ns = self._uncovered_ns(Range(int(offered.times[copy]) + 1, free_ns))
+            if not (alike := self._possible_duplicates(last, near)):
+                return _Join(None, RECEIPT_LAG_NS)
+            first = max(alike[-1] + 1, offered.index(free_ns + self._lag_ns))
+            # The last state that is left out is valid until the next one.
+            until_ns = int(offered.times[first]) if first < len(offered.times) else hole.end_ns
+            return _Join(first, max(RECEIPT_LAG_NS, until_ns - free_ns))
+        copy_ns = int(offered.times[copy])
+        doubt_ns = 0 if is_certain else max(1, copy_ns + 1 - free_ns)
+        uncovered_ns = self._uncovered_ns(Range(copy_ns + 1, free_ns))
         return _Join(max(offered.index(before.start_ns), copy + 1), max(doubt_ns, uncovered_ns))
 
     def _join_end(self, hole: Range, first: int) -> _Join:
@@ -214,16 +218,29 @@ class _Edges:
         if not (is_near and stored.is_undated(first)):
             return _Join(offered.index(hole.end_ns))
         first_ns = int(stored.times[first])
-        copy, doubt_ns = self._find_copy(first, 1)
+        copy, is_certain = self._find_copy(first, 1)
         if copy is None:
-            if stored.has_sequence(first):
-                near = Range(first_ns, first_ns + 2 * RECEIPT_LAG_NS)
-                self._mark(self.is_stored, offered.indexes(first_ns - RECEIPT_LAG_NS, first_ns + RECEIPT_LAG_NS), near)
-            return _Join(None, doubt_ns)
-        uncovered_ns = self._uncovered_ns(Range(hole.end_ns, int(offered.times[copy])))
+            if not (alike := self._possible_duplicates(first, Range(first_ns, first_ns + 2 * RECEIPT_LAG_NS))):
+                return _Join(None, RECEIPT_LAG_NS)
+            return _Join(min(alike[0], offered.index(hole.end_ns + self._lag_ns)), RECEIPT_LAG_NS)
+        copy_ns = int(offered.times[copy])
+        uncovered_ns = self._uncovered_ns(Range(hole.end_ns, copy_ns))
         # The earlier copy of a repeated state is kept, because it tells when that state began.
-        is_kept = self._is_repeated(first, copy) and offered.times[copy] >= hole.start_ns
-        return _Join(copy + 1 if is_kept else copy, max(doubt_ns, uncovered_ns))
+        if is_certain and self._is_repeated(first, copy) and copy_ns >= hole.start_ns:
+            return _Join(copy + 1, uncovered_ns)
+        # If the source begins with the copy, nothing tells the state up to the edge.
+        if is_certain and not self._uncovered_ns(Range(copy_ns - 1, copy_ns)):
+            return _Join(copy, uncovered_ns)
+        return _Join(copy, max(1, hole.end_ns - copy_ns, uncovered_ns))
+
+    def _possible_duplicates(self, edge: int, stored_within: Range) -> list[int]:
+        """Return the offered states around a stored one that may be stored. Those that certainly are get marked."""
+        window = _around(int(self._stored.times[edge]))
+        alike = self._with_stored_content(self._offered.indexes(window.start_ns, window.end_ns), stored_within)
+        if not self._stored.has_sequence(edge):
+            return alike
+        self.is_stored[alike] = True
+        return []
 
     def _uncovered_ns(self, outside: Range) -> int:
         """Return the length of a range whose offered states move into the hole, if the source may lack some of them."""
@@ -240,33 +257,44 @@ class _Edges:
         lag_ns = theirs[1] - ours[1] if is_same else self._lag_ns
         return bool(ours[0] - theirs[0] + lag_ns >= DISORDER_NS)
 
-    def _mark(self, marks: npt.NDArray[np.bool_], indexes: range, stored_within: Range) -> None:
-        """Mark those of some offered states whose content is stored in a time range."""
-        if indexes:
-            stored = set(self._stored.keys(self._stored.indexes(stored_within.start_ns, stored_within.end_ns)))
-            marks[indexes.start : indexes.stop] |= [key in stored for key in self._offered.keys(indexes)]
+    def _with_stored_content(self, indexes: range, stored_within: Range) -> list[int]:
+        """Return those of some offered states whose content is stored in a time range."""
+        if not indexes:
+            return []
+        stored = set(self._stored.keys(self._stored.indexes(stored_within.start_ns, stored_within.end_ns)))
+        return [one for one, key in zip(indexes, self._offered.keys(indexes), strict=True) if key in stored]
 
-    def _find_copy(self, index: int, step: int) -> tuple[int | None, int]:
-        """Return the offered copy of a stored state, and by how much time another one might be the true copy."""
+    def _find_copy(self, index: int, step: int) -> tuple[int | None, bool]:
+        """Return the offered copy of a stored state, and whether it is certain.
+
+        Of several possible copies, the one that lies furthest in the hole is returned, so that no state is repeated.
+        """
         times = self._offered.times
         time_ns = int(self._stored.times[index])
         wanted = self._stored.run_keys(index, step)
-        near = self._offered.indexes(time_ns - RECEIPT_LAG_NS, time_ns + RECEIPT_LAG_NS)
+        window = _around(time_ns)
+        near = self._offered.indexes(window.start_ns, window.end_ns)
         around = range(max(0, near.start - _COMPARED_ROWS), near.stop + _COMPARED_ROWS)
         keys = dict(enumerate(self._offered.keys(around), around.start))
         if not (candidates := [one for one in near if keys[one] == wanted[0]]):
-            return None, RECEIPT_LAG_NS
+            return None, False
         scores = [sum(keys.get(one + step * n) == key for n, key in enumerate(wanted)) for one in candidates]
         highest = max(scores)
         best = [one for one, score in zip(candidates, scores, strict=True) if score == highest]
-        copy = min(best, key=lambda one: (abs(int(times[one]) - time_ns - self._lag_ns), step * one))
         # If the source lacks some of the compared states, the true copy may not have the best score.
         possible = best if highest == len(wanted) else candidates
         # An equal time of receipt shows that the source is the same recording.
-        possible = [one for one in best if times[one] == time_ns] or possible
-        if len(possible) > 1:
-            return copy, int(times[possible[-1]] - times[possible[0]]) + 1
-        [copy] = possible
+        same = [one for one in best if times[one] == time_ns]
+        possible = same or possible
+        copy = possible[-1] if step < 0 else possible[0]
+        is_identified = bool(same) or highest >= _IDENTIFYING_ROWS or self._stored.has_sequence(index)
+        if len(possible) > 1 or (not is_identified and subtract(window, self._batch.offered.covered)):
+            return copy, False
         if step < 0 or not self._is_repeated(index, copy):
             self._lag_ns = int(times[copy]) - time_ns
-        return copy, 0
+        return copy, True
+
+
+def _around(time_ns: int) -> Range:
+    """Return the time in which another site may have received a state."""
+    return Range(time_ns - RECEIPT_LAG_NS, time_ns + RECEIPT_LAG_NS)

@@ -452,9 +452,10 @@ def test_an_edge_stays_missing_if_several_quotes_of_the_source_could_be_the_stor
     ours.fill(theirs.data)
     [edge] = ours.missing()[BYBIT, "quote"]
     assert edge.start_ns == START_NS + 3_010 * MS
-    assert edge.end_ns < START_NS + 3_100 * MS
+    assert edge.end_ns < START_NS + 4_100 * MS
 
     amounts = stored_amounts(ours)
+    assert amounts[300:] == list(range(400, 900))
     ours.fill(theirs.data)
     assert stored_amounts(ours) == amounts
     assert ours.missing() == {(BYBIT, "quote"): [edge]}
@@ -484,6 +485,42 @@ def test_deleted_quotes_stay_out_although_the_source_has_received_them_at_other_
     ours.run(data, "delete", BYBIT, "--start", start, "--end", end, "--yes")
     ours.fill(theirs.data)
     assert stored_amounts(ours) == [*range(1, 451), *range(551, 901)]
+
+
+def test_a_quote_that_only_looks_like_the_stored_one_joins_nothing(ours, theirs):
+    options = {"has_sequences": False, "amount_of": lambda serial: 299 if serial == 400 else serial}
+    ours.store(QUOTE, received_quotes([range(1, 300), range(700, 900)], 20 * MS, **options))
+    theirs.store(QUOTE, received_quotes([range(350, 900)], 45 * MS, **options))
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == [*range(1, 300), *range(401, 900)]
+    assert ours.missing() == {(BYBIT, "quote"): [Range(START_NS + 3_010 * MS, START_NS + 4_045 * MS + 1)]}
+
+
+@pytest.mark.parametrize(("their_run", "their_ms"), [(range(295), 620), (range(705, 900), 20)])
+def test_a_source_that_lacks_the_stored_quote_at_an_edge_repeats_none_of_its_neighbors(
+    ours, theirs, their_run, their_ms
+):
+    ours.store(QUOTE, received_quotes([range(300), range(700, 900)], 320 * MS, has_sequences=False))
+    theirs.store(QUOTE, received_quotes([their_run], their_ms * MS, has_sequences=False))
+    ours.fill(theirs.data)
+    assert stored_amounts(ours) == [*range(1, 301), *range(701, 901)]
+    assert Range(START_NS + 3_310 * MS, START_NS + 7_320 * MS + 1) in ours.missing()[BYBIT, "quote"]
+
+
+def test_a_faster_source_that_begins_with_the_stored_quote_proves_no_time_before_it(ours, theirs):
+    ours.store(QUOTE, received_quotes([range(300), range(700, 900)], 320 * MS))
+    theirs.store(QUOTE, received_quotes([range(700, 900)], 20 * MS))
+    missing = ours.missing()
+    ours.fill(theirs.data)
+    assert ours.missing() == missing
+
+
+def test_a_quote_that_was_lost_between_two_of_one_instant_stays_missing(ours, theirs):
+    before = received_quotes([range(300)], 30 * MS)
+    ours.store(QUOTE, pa.concat_tables([before, received_quotes([range(301, 600)], 10 * MS)]))
+    theirs.store(QUOTE, received_quotes([range(600)], 45 * MS))
+    ours.fill(theirs.data)
+    assert ours.missing() == {(BYBIT, "quote"): [Range(START_NS + 3_020 * MS, START_NS + 3_020 * MS + 1)]}
 
 
 def test_the_stored_quotes_of_a_connections_last_second_are_not_filled_again(ours, theirs):

@@ -50,6 +50,13 @@ def test_dated_quotes_that_the_fill_has_lacked_are_stored(ours, theirs):
     assert stored_amounts(ours) == list(range(1, 601))
 
 
+def test_the_filled_quotes_take_no_numbers_of_a_waiting_run_that_began_with_them(ours, theirs):
+    theirs.store(QUOTE, received_quotes([range(2_000)], 20 * MS, is_dated=True))
+    ours.fill(theirs.data)
+    assert sink(ours, received_quotes([range(4_000)], MS, is_dated=True)) == []
+    assert stored_amounts(ours) == list(range(1, 4_001))
+
+
 def runs_with_outages(random, end):
     cuts = sorted(random.sample(range(1, end), 2 * random.randrange(3)))
     edges = [0, *cuts, end]
@@ -91,9 +98,9 @@ def test_a_run_that_begins_in_a_quiet_part_of_the_filled_time_repeats_no_quote(o
     options = {"has_sequences": False, "is_dated": is_dated}
     theirs.store(QUOTE, received_quotes([[*range(100), *range(3_000, 3_100)]], 45 * MS, **options))
     ours.fill(theirs.data)
-    recorded = received_quotes([[1_500, *range(3_000, 3_100)]], 20 * MS, **options)
+    recorded = received_quotes([[2_000, *range(3_000, 3_100)]], 20 * MS, **options)
     sink(ours, recorded[:1], recorded[1:50], recorded[50:])
-    assert stored_amounts(ours) == [*range(1, 101), 1_501, *range(3_001, 3_101)]
+    assert stored_amounts(ours) == [*range(1, 101), 2_001, *range(3_001, 3_101)]
 
 
 def test_a_feed_that_is_stored_beyond_the_filled_time_has_no_late_quotes(ours, theirs):
