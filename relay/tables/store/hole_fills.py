@@ -12,6 +12,7 @@ from relay.errors import SettingsError
 from relay.model.books.fill import has_several_updates_at, runs_within
 from relay.model.books.stored import ReadPage
 from relay.model.evidence import Run, find_consecutive_runs, joined
+from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
@@ -31,18 +32,18 @@ class RunNumberAllocator:
 
     Args:
         column: the series' column of numbers.
+        is_copy: the rows are another recording's, whose runs may have begun at the same time as a feed's.
     """
 
-    def __init__(self, stored: SeriesSnapshot, ticker: str, column: str) -> None:
+    def __init__(self, stored: SeriesSnapshot, ticker: str, column: str, *, is_copy: bool = False) -> None:
         self._stored = stored
         self._ticker = ticker
         self._column = column
+        self._is_copy = is_copy
         self._assigned_runs: list[Run] = []
 
     def numbered(self, rows: pa.Table, *, is_below_time: bool = False, is_newest: bool = False) -> pa.Table:
-        """Give consecutive numbers to rows that ascend in time. As microseconds, the numbers lie in the rows' time.
-
-        They lie in its middle, because a feed's run that still waits for the sink may have begun with the first row.
+        """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time.
 
         Args:
             is_below_time: end below the numbers of any feed's run that begins in the rows' first millisecond or later.
@@ -53,8 +54,6 @@ class RunNumberAllocator:
         wanted = first_ns // 1_000
         if is_below_time:
             wanted -= 1_000 + len(rows)
-        else:
-            wanted += max(0, last_ns // 1_000 - wanted - len(rows)) // 2
         earlier = [run for run in self._assigned_runs[-1:] if run.last_ns == first_ns]
         if is_newest:
             earlier += self._runs_at(first_ns)
@@ -77,11 +76,18 @@ class RunNumberAllocator:
         inside, _ = self._stored.runs(self._ticker, near)
         outside = find_consecutive_runs(self._stored.neighbors(self._ticker, near), self._column)
         taken = [(run.first, run.last) for run in self._assigned_runs]
-        for run in joined([*inside, *outside]):
+        stored = joined([*inside, *outside])
+        for run in stored:
             low = run.first - (_UNSEEN_NUMBERS if run.first_ns < near.start_ns else 0)
             high = run.last + (_UNSEEN_NUMBERS if run.last_ns >= near.end_ns else 0)
             taken.append((low, high))
-        choices = [wanted, *(high + 2 for _, high in taken), *(low - count - 1 for low, _ in taken)]
+        above = [high + 2 for _, high in taken]
+        if self._is_copy and lowest is None and all(run.last_ns < first_ns for run in stored):
+            # A feed's rows may still wait for the sink. They may continue the last stored run, or begin another one
+            # with the same message as these rows.
+            wanted -= RECEIPT_LAG_NS // 1_000 + count
+            above = []
+        choices = [wanted, *above, *(low - count - 1 for low, _ in taken)]
         if lowest is not None:
             choices = [one for one in choices if one > lowest]
         choices.sort(key=lambda one: abs(one - wanted))

@@ -43,7 +43,7 @@ class BookFill:
         """Yield the rows to store."""
         for shared in self._batch.shared:
             self._compare_sampled_books(shared)
-        numbers = RunNumberAllocator(self._stored, self._ticker, BOOK.storage.number)
+        numbers = RunNumberAllocator(self._stored, self._ticker, BOOK.storage.number, is_copy=True)
         for missing in self._fillable_ranges():
             holes = book_holes(self._stored, self._ticker, [missing])
             # The book is known at the first and the last row of a run, although its numbers do not prove that.

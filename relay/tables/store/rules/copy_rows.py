@@ -54,7 +54,7 @@ class RowFill:
         self._number = kind.storage.number
         self._source = batch.source.snapshot(kind)
         self._stored = batch.table.snapshot()
-        self._free = RunNumberAllocator(self._stored, self._ticker, self._number)
+        self._free = RunNumberAllocator(self._stored, self._ticker, self._number, is_copy=True)
         self._bases: dict[int, int] = {}
         self._shared = batch.shared
         self._widened = union(Range(one.start_ns - DISORDER_NS, one.end_ns + DISORDER_NS) for one in batch.missing)

@@ -19,6 +19,7 @@ from relay.model.kinds.registry import BOOK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
+from relay.model.sources import file_source, is_raw_source
 from relay.tables.read.matching import unambiguous_content_keys
 
 __all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
@@ -141,6 +142,10 @@ class _Side:
         self.keys = {name: rows[name].fill_null(0).to_numpy() for name in names}
         has_sequences = kind.has_state and "sequence" in rows.column_names
         self.keys["sequence"] = rows["sequence"].fill_null(0).to_numpy() if has_sequences else np.zeros(len(rows), int)
+        files = pc.unique(rows["imported_from"]).drop_null()
+        # This installation's raw messages have the feed's own times of receipt.
+        foreign = files.filter(pa.array([not is_raw_source(file_source(one)) for one in files.to_pylist()], pa.bool_()))
+        self.keys["is_foreign"] = pc.is_in(rows["imported_from"], foreign).to_numpy()
 
     def content_keys(self, places: Any) -> pa.Array:
         """Return some rows' content keys. All are computed once the calls so far have cost as much as that does."""
@@ -165,6 +170,7 @@ class _TickerRuns:
         self._times = self._combined_column("time_ns")[self._firsts]
         self._received = self._combined_column("received_ns")[self._firsts]
         self._offsets = self._combined_column("log_offset")[self._firsts]
+        self._is_undated = (self._times == self._received) & kind.has_state
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
         self._is_copy = np.zeros(len(numbers), bool)
@@ -182,7 +188,7 @@ class _TickerRuns:
 
     def misplaced(self) -> Any:
         """Return which offered rows :meth:`resolve` has left out only because of their time of receipt."""
-        return self._of_offered(~self._is_kept & ~self._is_copy & (self._times == self._received))
+        return self._of_offered(~self._is_kept & ~self._is_copy & self._is_undated)
 
     def overlap_until_ns(self, highest: int) -> int:
         """Return the time up to which other runs may duplicate rows of the newest run; 0 if none overlaps it."""
@@ -195,7 +201,7 @@ class _TickerRuns:
         return int(times.max()) + RECEIPT_LAG_NS
 
     def _is_near_import(self) -> Any:
-        """Return which states without an exchange time have an imported row as a close stored neighbor.
+        """Return which states without an exchange time have another site's row as a close stored neighbor.
 
         A fill cannot see the rows that still wait for the sink, so it may have stored another site's copies of them.
         The two sites' times of receipt do not show which rows are copies, or in which order the others belong.
@@ -206,12 +212,13 @@ class _TickerRuns:
         stored = np.flatnonzero(self._is_stored)
         if not len(stored):
             return is_near
+        is_foreign = self._combined_column("is_foreign")[self._firsts]
         stored = stored[np.argsort(self._times[stored], kind="stable")]
         following = self._times[stored].searchsorted(self._times, "right")
         for places in (following - 1, following):
             neighbors = stored.take(places, mode="clip")
-            is_near |= (self._offsets[neighbors] < 0) & (abs(self._times[neighbors] - self._times) < RECEIPT_LAG_NS)
-        return is_near & (self._times == self._received)
+            is_near |= is_foreign[neighbors] & (abs(self._times[neighbors] - self._times) < RECEIPT_LAG_NS)
+        return is_near & self._is_undated
 
     def _is_in_other_run(self, run: slice) -> Any:
         times = self._times[run]
@@ -222,24 +229,16 @@ class _TickerRuns:
                 continue
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
-            is_copy = self._has_duplicates(run, theirs, is_later=other.start < run.start)
-            self._is_copy[run] |= is_copy
-            if other.start > run.start and not self._is_filled_copy(run, theirs, is_copy):
-                is_in_other_run |= (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
+            self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
+            if other.start > run.start:
+                is_covered = (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
+                if (self._offsets[theirs] < 0).all():
+                    # An import may lack rows unnoticed, and its copies of the others are recognized by their content.
+                    is_covered &= self._is_undated[run]
+                is_in_other_run |= is_covered
                 if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:
                     is_in_other_run |= self._is_unmatchable(run, from_ns=last_ns)
         return is_in_other_run | self._is_copy[run]
-
-    def _is_filled_copy(self, run: slice, theirs: Any, is_copy: Any) -> bool:
-        """Return whether a fill has stored another site's copy of a run that was still in the event log.
-
-        The run's other rows are then those that the other site has lost.
-        """
-        if (self._offsets[theirs] >= 0).any():
-            return False
-        times = self._times[run]
-        is_within = (times > self._times[theirs].min()) & (times < self._times[theirs].max())
-        return bool(2 * is_copy[is_within].sum() > is_within.sum())
 
     def _may_lack(self, theirs: Any, run: slice) -> Any:
         """Return which rows of a run the rows of another may lack, although they span their time.
@@ -254,10 +253,9 @@ class _TickerRuns:
         sequences = self._combined_column("sequence")[self._firsts]
         known = sequences[theirs][sequences[theirs] > 0]
         if len(known):
-            is_undated = times == self._received[run]
             # A run's numbers begin at its start time in microseconds.
             is_earlier = (times // 1_000 < self._numbers[theirs[0]]) | self._is_logged_before(run, theirs)
-            may_lack |= is_undated & (sequences[run] > 0) & (sequences[run] < known.min()) & is_earlier
+            may_lack |= self._is_undated[run] & (sequences[run] > 0) & (sequences[run] < known.min()) & is_earlier
         if may_lack.any():
             keys = self._content_keys(np.flatnonzero(may_lack) + run.start)
             may_lack[may_lack] = keys.is_valid().to_numpy(zero_copy_only=False)

@@ -4,14 +4,27 @@ import time
 from itertools import accumulate, pairwise
 from random import Random
 
+import pyarrow as pa
 import pytest
 
 from relay.errors import RetryableError
-from relay.model.kinds.registry import QUOTE
+from relay.model.books.stored import missing_of
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, intersect
+from relay.model.sources import raw_name
 from relay.tables.store.batches import FeedBatch
 from relay.tables.store.write import Policy, store
-from tests.integration.spark_jobs.imports.test_fill import BYBIT, MS, Installation, received_quotes, stored_amounts
+from tests.integration.spark_jobs.imports.test_fill import (
+    BYBIT,
+    MS,
+    Installation,
+    at,
+    book_rows,
+    local_trades,
+    received_quotes,
+    stored_amounts,
+)
+from tests.support.feeds.books import pager
 from tests.support.seeds import seeds
 
 
@@ -46,6 +59,38 @@ def test_dated_quotes_that_the_fill_has_lacked_are_stored(ours, theirs):
     sink(ours, recorded[:100])
     theirs.store(QUOTE, received_quotes([[*range(50, 200), *range(205, 400)]], 22 * MS, is_dated=True))
     ours.fill(theirs.data)
+    assert sink(ours, recorded[100:199], recorded[199:205], recorded[205:]) == []
+    assert stored_amounts(ours) == list(range(1, 601))
+
+
+def test_trades_that_the_fill_has_lacked_are_stored(ours, theirs):
+    recorded = local_trades([range(300)])
+    ours.store(TICK, recorded[:100])
+    copies = pa.concat_tables([recorded[50:200], recorded[204:400]])
+    numbers = pa.array(range(at(25) // 1_000, at(25) // 1_000 + len(copies)))
+    place = copies.schema.get_field_index("trade_number")
+    theirs.store(TICK, copies.set_column(place, copies.schema.field(place), numbers))
+    ours.fill(theirs.data)
+    batch = FeedBatch(ours.writer.version("ticks"), recorded[100:], time.time_ns())
+    ours.writer.commit_series("ticks", [store(batch, Policy.APPEND)])
+    assert [row["exchange_trade_id"] for row in ours.rows(TICK, BYBIT)] == recorded["exchange_trade_id"].to_pylist()
+
+
+def test_a_read_follows_the_waiting_run_of_a_book_that_began_in_the_filled_time(ours, theirs):
+    ours.store(BOOK, book_rows([range(100)]))
+    theirs.store(BOOK, book_rows([range(50, 400)]))
+    ours.fill(theirs.data)
+    ours.store(BOOK, book_rows([range(110, 1_000)]))
+    rows = pa.Table.from_pylist(ours.rows(BOOK, BYBIT), BOOK.storage.columns)
+    assert missing_of(pager(rows), Range(at(60), at(999))) == []
+
+
+def test_the_quotes_after_an_import_of_own_raw_messages_are_not_late(ours, tmp_path):
+    recorded = received_quotes([range(600)], 20 * MS)
+    sink(ours, recorded[:100])
+    raw = Installation(tmp_path / raw_name(at(0)))
+    raw.store(QUOTE, recorded[:200])
+    ours.fill(raw.data)
     assert sink(ours, recorded[100:]) == []
     assert stored_amounts(ours) == list(range(1, 601))
 
@@ -98,9 +143,9 @@ def test_a_run_that_begins_in_a_quiet_part_of_the_filled_time_repeats_no_quote(o
     options = {"has_sequences": False, "is_dated": is_dated}
     theirs.store(QUOTE, received_quotes([[*range(100), *range(3_000, 3_100)]], 45 * MS, **options))
     ours.fill(theirs.data)
-    recorded = received_quotes([[2_000, *range(3_000, 3_100)]], 20 * MS, **options)
+    recorded = received_quotes([[1_500, *range(3_000, 3_100)]], 20 * MS, **options)
     sink(ours, recorded[:1], recorded[1:50], recorded[50:])
-    assert stored_amounts(ours) == [*range(1, 101), 2_001, *range(3_001, 3_101)]
+    assert stored_amounts(ours) == [*range(1, 101), 1_501, *range(3_001, 3_101)]
 
 
 def test_a_feed_that_is_stored_beyond_the_filled_time_has_no_late_quotes(ours, theirs):
