@@ -6,13 +6,17 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NamespaceAlreadyExistsError
+from pyiceberg.io import load_file_io
+from pyiceberg.table import Table
 
 from relay.errors import SettingsError
 from relay.model.ranges import union
+from relay.tables.backup.dropped_losses import mark_saved_losses, save_dropped_losses
 from relay.tables.backup.repair_plan import (
     Repair,
     plan_repairs,
@@ -31,6 +35,7 @@ from relay.tables.iceberg.claims import (
 )
 from relay.tables.iceberg.commit_order import is_ahead_of
 from relay.tables.iceberg.files import file_system
+from relay.tables.iceberg.metadata_files import read_metadata
 from relay.tables.iceberg.recovery import add_tables, point_to
 from relay.tables.iceberg.versions import (
     stored_tables,
@@ -81,7 +86,9 @@ def rebuild_catalog(
             if not one.given_up and (_apply_repair(catalog, one, rows[one.table]) if one.was else one.table in added)
         ]
         done += _go_back(settings, catalog, [one for one in repairs if one.given_up])
-        return done + _replace_removed_tables(settings, catalog)
+        done += _replace_removed_tables(settings, catalog)
+        mark_saved_losses(settings, catalog)
+        return done
 
 
 def _replace_removed_tables(settings: TableSettings, catalog: SqlCatalog) -> list[Repair]:
@@ -109,15 +116,17 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
         for one in of_evidence
         if has_removals_after(name, versions[name], one.table, versions[one.table])
     }
+    for one in of_evidence:
+        if one.table == SPANS_TABLE:
+            table_of = partial(_table_after_repair, catalog, repairs)
+            save_dropped_losses(settings, table_of, [version.location for version in one.skipped])
     readable = {name for name, one in of_rows.items() if one.was == one.version.location}
     blocked = {name: _block_table(catalog, name) for name in sorted(doubted | readable)}
     rows = rows_by_table(catalog)
     # The evidence goes back first, because a withdrawal reads it.
     done = [one for one in of_evidence if _apply_repair(catalog, one, rows[one.table])]
+    mark_saved_losses(settings, catalog)
     with closing(LostCommits(settings)) as lost:
-        for one in done:
-            if one.table == SPANS_TABLE:
-                lost.restore_losses(version.location for version in one.skipped)
         for name, repair in of_rows.items():
             withdraws_all = name in doubted or not versions[name].snapshots
             withdrawn = lost.withdraw(name, 0 if withdraws_all else versions[name].last_updated_ms)
@@ -133,6 +142,14 @@ def _go_back(settings: TableSettings, catalog: SqlCatalog, repairs: list[Repair]
     for repair in done:
         _rename_skipped_versions(settings, repair)
     return done
+
+
+def _table_after_repair(catalog: SqlCatalog, repairs: list[Repair], name: str) -> Table:
+    location = next((one.version.location for one in repairs if one.table == name), None)
+    if location is None:
+        return catalog.load_table((NAMESPACE, name))
+    io = load_file_io(catalog.properties, location)
+    return Table((NAMESPACE, name), read_metadata(io.new_input(location)), location, io, catalog)
 
 
 def _rename_skipped_versions(settings: TableSettings, repair: Repair) -> None:

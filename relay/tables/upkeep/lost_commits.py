@@ -12,14 +12,11 @@ from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
 from relay.tables.iceberg.claims import EVIDENCE_TABLES, Claims, claims_after
 from relay.tables.iceberg.commit_order import follows_key
-from relay.tables.iceberg.later_losses import losses_after, unreadable_files_of_marks
 from relay.tables.rows.deleted import KIND_OF_TABLE
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
-from relay.tables.upkeep.lost_marks import possible_losses
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
-from relay.tables.verify.marks import Finding, store_findings
 from relay.tables.verify.stored import withdraw_verdicts
 
 __all__ = ["LostCommits"]
@@ -40,18 +37,6 @@ class LostCommits(TableRewriter):
         for evidence in EVIDENCE_TABLES:
             self.forget_followed(evidence, [name])
         return claims
-
-    def restore_losses(self, given_up: Iterable[str]) -> None:
-        """Mark the losses again that the spans have dropped by going back, since their time would be complete.
-
-        Args:
-            given_up: the metadata files of the later versions, if they still exist.
-        """
-        spans = self._table(SPANS_TABLE)
-        findings = [Finding(one.ticker, one.kind, lost=[one.span]) for one in losses_after(spans.metadata, spans.io)]
-        for file in unreadable_files_of_marks(spans.metadata, given_up, spans.io):
-            findings += possible_losses(file, self._table)
-        store_findings(self._catalog, findings)
 
     def forget_followed(self, name: str, others: Iterable[str]) -> None:
         """Record that table ``name`` no longer relies on the commits that other tables have lost."""

@@ -16,7 +16,7 @@ import pytest
 import tomlkit
 from click.testing import CliRunner
 
-from relay.errors import SettingsError
+from relay.errors import RetryableError, SettingsError
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import PriceLevels
 from relay.model.books.stored import missing_of
@@ -25,6 +25,7 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, intersect, subtract_all
 from relay.model.times import format_ns
 from relay.supervisor.folder.backup import back_up
+from relay.tables.backup import dropped_losses
 from relay.tables.backup.rebuild import rebuild_catalog
 from relay.tables.catalog import ensure_tables, open_catalog, open_table
 from relay.tables.commits import manifests
@@ -690,6 +691,25 @@ def test_a_loss_stays_missing_when_the_catalog_and_a_file_of_its_commit_are_gone
     rebuild_catalog(ours.settings)
 
     assert open_tables(ours.settings).missing(QUOTE, BYBIT, within=Range(at(1), at(39))) == [LOST]
+
+
+def test_a_rebuild_that_fails_before_it_has_marked_a_loss_again_is_finished_by_the_next(ours, monkeypatch):
+    ours.store(QUOTE, one_run(QUOTE, RECEIVED_STEPS))
+    mark_as_lost(ours, QUOTE, LOST, "check")
+    newest_of_spans(ours, "metadata/*.metadata.json").write_bytes(b"")
+
+    def refuse(*_):
+        raise RetryableError("the catalog does not answer")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(dropped_losses, "store_findings", refuse)
+        with pytest.raises(RetryableError):
+            rebuild_catalog(ours.settings, wait=lambda _: None)
+    # A running platform commits other spans meanwhile.
+    store_findings(open_catalog(ours.settings), [Finding(BTC, TICK.name, agreeing=[Range(at(0), at(1))])])
+    rebuild_catalog(ours.settings, wait=lambda _: None)
+
+    assert ours.missing() == {(BYBIT, QUOTE.name): [LOST]}
 
 
 def test_a_rebuild_does_not_bring_back_a_mark_that_was_withdrawn(ours):

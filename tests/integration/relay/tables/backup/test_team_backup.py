@@ -12,15 +12,18 @@ from relay.errors import SettingsError, StorageError
 from relay.manager.engine.commands import SaveRealtime
 from relay.manager.engine.model import RealtimeJob
 from relay.manager.store_sqlite import SqliteJobStore
+from relay.model.evidence import LOSS_NUMBER
+from relay.model.ranges import Range
 from relay.supervisor.folder.moved_tables import adopt_moved_tables
 from relay.tables.backup.rebuild import rebuild_catalog
 from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.errors import DamagedTableError
-from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.files import file_system, plain_path
 from relay.tables.iceberg.recovery import catalog_rows, set_tables
 from relay.tables.iceberg.versions import stored_versions, table_location
 from relay.tables.reader import open_tables
+from relay.tables.verify.marks import Finding, store_findings
 from relay.tables.writer import open_writable_tables
 from spark_jobs.upkeep.storage_commands import backup, rebuild, restore
 from tests.support.keys import Keys
@@ -155,6 +158,22 @@ def test_a_lost_catalog_stops_the_writer_until_it_is_rebuilt(team_storage, team_
     server.add(range(10, 20))
     assert stored(server.settings) == list(range(20))
     assert server.run(rebuild) == "the catalog is current\n"
+
+
+def test_a_loss_is_marked_again_when_the_commit_of_its_mark_is_given_up(team_tables):
+    settings = team_tables.settings
+    open_writable_tables(settings)
+    lost = Range(10**18, 10**18 + 10**9)
+    store_findings(open_catalog(settings), [Finding("BTC/USDT.BYBIT", "quote", lost=[lost])])
+    files, path = file_system(heads(settings)["spans"], settings.properties)
+    with files.open_output_stream(path) as damaged:
+        damaged.write(b"{")
+
+    [repair] = rebuild_catalog(settings, wait=at_once)
+
+    assert repair.given_up
+    [mark] = open_table(open_catalog(settings), "spans").scan().to_arrow().to_pylist()
+    assert (Range(mark["start_ns"], mark["end_ns"]), mark["last_number"]) == (lost, LOSS_NUMBER)
 
 
 def test_a_catalog_from_an_old_dump_is_brought_up_to_date(team_tables):
