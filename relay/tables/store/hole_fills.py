@@ -77,14 +77,15 @@ class RunNumberAllocator:
         outside = find_consecutive_runs(self._stored.neighbors(self._ticker, near), self._column)
         taken = [(run.first, run.last) for run in self._assigned_runs]
         stored = joined([*inside, *outside])
+        # A feed's rows may still wait for the sink. They may continue the last stored run, or begin another one with
+        # the same message as these rows.
+        may_precede_feed = self._is_copy and lowest is None and all(run.last_ns < first_ns for run in stored)
         for run in stored:
             low = run.first - (_UNSEEN_NUMBERS if run.first_ns < near.start_ns else 0)
-            high = run.last + (_UNSEEN_NUMBERS if run.last_ns >= near.end_ns else 0)
+            high = run.last + (_UNSEEN_NUMBERS if may_precede_feed or run.last_ns >= near.end_ns else 0)
             taken.append((low, high))
         above = [high + 2 for _, high in taken]
-        if self._is_copy and lowest is None and all(run.last_ns < first_ns for run in stored):
-            # A feed's rows may still wait for the sink. They may continue the last stored run, or begin another one
-            # with the same message as these rows.
+        if may_precede_feed:
             wanted -= RECEIPT_LAG_NS // 1_000 + count
             above = []
         choices = [wanted, *above, *(low - count - 1 for low, _ in taken)]

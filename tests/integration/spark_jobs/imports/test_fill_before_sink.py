@@ -102,6 +102,15 @@ def test_the_filled_quotes_take_no_numbers_of_a_waiting_run_that_began_with_them
     assert stored_amounts(ours) == list(range(1, 4_001))
 
 
+def test_the_filled_quotes_take_no_numbers_with_which_the_stored_run_goes_on(ours, theirs):
+    # The fill begins just over 5 s after the stored run, which is as far as its numbers lie before its time.
+    sink(ours, received_quotes([range(503)], 20 * MS, is_dated=True))
+    theirs.store(QUOTE, received_quotes([range(1_000)], 20 * MS, is_dated=True))
+    ours.fill(theirs.data)
+    numbers = [row["number"] for row in ours.rows(QUOTE, BYBIT)]
+    assert not set(numbers[503:]).intersection(range(numbers[0], numbers[0] + 100_000))
+
+
 def runs_with_outages(random, end):
     cuts = sorted(random.sample(range(1, end), 2 * random.randrange(3)))
     edges = [0, *cuts, end]
