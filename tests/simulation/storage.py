@@ -342,6 +342,7 @@ def _table(name, messages):
         "ticker": pa.array([one.ticker for one in messages], pa.string()),
         "trade_number": pa.array(map(_number, messages), pa.int64()),
         "log_offset": pa.array(range(len(messages)), pa.int64()),
+        "imported_from": pa.nulls(len(messages), pa.string()),
     }
     fields = {"time_ns": "timestamp", "received_ns": "received_at", "exchange_trade_id": "amount"}
     fields |= dict.fromkeys(("price", "amount", "taker_buy"), "amount")
