@@ -5,7 +5,7 @@ A number above its ticker's highest stored one is new without a lookup, so rows 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -19,7 +19,6 @@ from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX
-from relay.tables.catalog import storage_errors
 from relay.tables.rows.deleted import KIND_OF_TABLE, without_blocked_rows
 from relay.tables.schema import SERIES_TABLES
 from relay.tables.store.batches import FeedBatch, LateStateBatch, StaleBatch
@@ -27,6 +26,7 @@ from relay.tables.store.pending import MatchedRows, PendingWrite
 from relay.tables.store.rules.late_rows import without_file_copies
 from relay.tables.store.rules.late_states import without_timely_copies
 from relay.tables.store.rules.overlapping_runs import without_overlaps
+from relay.tables.store.rules.taken_numbers import SOURCE_COLUMNS, with_feed_numbers, with_untaken_numbers
 from relay.tables.store.table_version import TableVersion
 
 __all__ = ["append_feed", "append_late_states", "deduplicate_fetched", "rematch_stale_batch"]
@@ -48,10 +48,18 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
         return table.snapshot().read_many(tickers, within)
 
     rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns, contested=table.contested)
+    if not len(rows):
+        return MatchedRows(rows, PendingWrite())
+    stored = _stored_keys(table, rows, SOURCE_COLUMNS)
+    rows, taken_until = with_untaken_numbers(rows, kind, table, stored)
     found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
     if found.misplaced is not None and batch.on_misplaced is not None:
-        batch.on_misplaced(found.misplaced)
-    return _deduplicated(table, found.rows, PendingWrite(contested=found.contested))
+        batch.on_misplaced(with_feed_numbers(found.misplaced, kind))
+    matched = _deduplicated(table, found.rows, PendingWrite(contested=found.contested), stored)
+    highest = matched.pending.highest
+    for ticker in taken_until.keys() & highest.keys():
+        highest[ticker] = max(highest[ticker], taken_until[ticker])
+    return matched
 
 
 def append_late_states(batch: LateStateBatch) -> MatchedRows:
@@ -97,16 +105,24 @@ def _with_full_lookup(table: TableVersion, rows: pa.Table) -> TableVersion:
     return replace(table, highest=dict.fromkeys(pc.unique(rows["ticker"]).to_pylist(), INT64_MAX))
 
 
-def _deduplicated(table: TableVersion, rows: pa.Table, pending: PendingWrite) -> MatchedRows:
-    """Select the first row of each number that is not stored, and note each ticker's highest number in ``pending``."""
+def _deduplicated(
+    table: TableVersion, rows: pa.Table, pending: PendingWrite, stored: pa.Table | None = None
+) -> MatchedRows:
+    """Select the first row of each number that is not stored, and note each ticker's highest number in ``pending``.
+
+    Args:
+        stored: the result of :func:`_stored_keys` for these rows or more, if the caller has it.
+    """
     if not len(rows):
         return MatchedRows(rows, pending)
     key = "ticker", table.number
     rows = rows.combine_chunks()
     new = _first_row_per_number(rows, key)
-    with storage_errors(f"reading market.{table.name}"):
-        stored = _stored_keys(table, rows)
     pending.highest = _last_numbers(new, table.number)
+    if stored is None:
+        stored = _stored_keys(table, rows)
+    elif len(stored):
+        stored = stored.filter(pc.is_in(stored["ticker"], pa.array(list(pending.highest))))
     if len(stored):
         _contest_later_states(table, rows, stored, pending)
         stored = stored.select(key).cast(new.select(key).schema).sort_by([(name, "ascending") for name in key])
@@ -151,24 +167,24 @@ def _without_stored(new: pa.Table, stored: pa.Table, key: tuple[str, str], *, ha
     return lacking.sort_by([(name, "ascending") for name in key])
 
 
-def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
-    """Return the stored keys that the rows may repeat, with their times.
+def _stored_keys(table: TableVersion, rows: pa.Table, more: Sequence[str] = ()) -> pa.Table:
+    """Return the stored keys that the rows may repeat, with their times and the columns ``more``.
 
     Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan.
     """
-    tickers = rows["ticker"].chunk(0).dictionary_encode()
+    storage = SERIES_TABLES[table.name]
+    columns = pa.schema([*storage.number_columns, *map(storage.columns.field, ("ticker", *more))])
+    tickers = rows["ticker"].combine_chunks().dictionary_encode()
     highest = [table.highest.get(ticker, INT64_MAX) for ticker in tickers.dictionary.to_numpy(zero_copy_only=False)]
     is_uncertain = rows[table.number].to_numpy() <= np.array(highest, np.int64)[tickers.indices.to_numpy()]
     if not is_uncertain.any():
-        return rows.select(["ticker", table.number, "time_ns"]).slice(0, 0)
+        return columns.empty_table()
     uncertain = rows.select(["ticker", "time_ns"]).filter(is_uncertain)
     names = pc.unique(uncertain["ticker"]).to_pylist()
     times = pc.min_max(uncertain["time_ns"]).as_py()
     # To learn a new ticker's highest id, the later rows are needed as well.
     end_ns = times["max"] + _DISORDER_NS if all(name in table.highest for name in names) else TIME_NS_MAX
     within = Range(max(0, times["min"] - _DISORDER_NS), end_ns)
-    storage = SERIES_TABLES[table.name]
-    columns = storage.number_columns.append(storage.columns.field("ticker"))
     return table.snapshot().read_many(names, within, columns)
 
 

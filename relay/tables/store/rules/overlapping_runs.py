@@ -22,8 +22,10 @@ from relay.model.ranges import Range
 from relay.model.sources import file_source, is_raw_source
 from relay.tables.read.matching import unambiguous_content_keys
 
-__all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
+__all__ = ["RUN_GAP", "DeduplicatedRows", "indices_by_ticker", "interrupted_tickers", "without_overlaps"]
 
+RUN_GAP = 2
+"""Numbers that are this close belong to one attempt, which skips a single number where its times step back."""
 _AHEAD_NS = 2 * SECOND_NS
 """How far the older attempt is usually ahead of the newer one in the log, at most."""
 _ROWS_PER_CALL = 200
@@ -68,13 +70,13 @@ def without_overlaps(
     places = np.flatnonzero(pc.is_in(rows["ticker"], pa.array(tickers)).to_numpy())
     offered = rows.take(places)
     stored = _read_possible_duplicates(offered, kind, read)
-    stored_places = _indices_by_ticker(stored)
+    stored_places = indices_by_ticker(stored)
     is_kept = np.ones(len(rows), bool)
     is_misplaced = np.zeros(len(rows), bool)
     reach = {}
     old = _Side(stored, kind)
     new = _Side(offered, kind)
-    for ticker, own in _indices_by_ticker(offered).items():
+    for ticker, own in indices_by_ticker(offered).items():
         runs = _TickerRuns(kind, old, stored_places.get(ticker, own[:0]), new, own)
         is_kept[places[own]] = runs.resolve()
         is_misplaced[places[own]] = runs.misplaced()
@@ -120,7 +122,7 @@ def _read_possible_duplicates(offered: pa.Table, kind: Kind, read: Callable[[lis
     return pa.concat_tables([read(tickers, Range(earliest_ns, start_ns)), stored])
 
 
-def _indices_by_ticker(rows: pa.Table) -> dict[str, Any]:
+def indices_by_ticker(rows: pa.Table) -> dict[str, Any]:
     """Return the indexes of each ticker's rows."""
     if not len(rows):
         return {}
@@ -174,8 +176,7 @@ class _TickerRuns:
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
         self._is_copy = np.zeros(len(numbers), bool)
-        # One attempt skips a single number where its times step back. That does not start another run.
-        starts = [0, *(np.flatnonzero(np.diff(numbers) > 2) + 1).tolist()]
+        starts = [0, *(np.flatnonzero(np.diff(numbers) > RUN_GAP) + 1).tolist()]
         self._runs = [slice(*ends) for ends in zip(starts, [*starts[1:], len(numbers)], strict=True)]
 
     def resolve(self) -> Any:
