@@ -12,6 +12,6 @@ def first_number(wall_ns: int, attempt: int) -> int:
     """Return the wall clock in microseconds, plus an offset of up to 0.14 s that depends on the attempt.
 
     Two attempts that overlap can start their runs at the same moment. Without the offset they would give different rows
-    the same number, and the sink would take those for repeats.
+    the same number, and the sink would have to move them, which splits their run.
     """
     return wall_ns // 1_000 + attempt % _SPACED_ATTEMPTS * _ATTEMPT_SPACING

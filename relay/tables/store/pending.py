@@ -13,7 +13,16 @@ from pyiceberg.manifest import DataFile
 from relay.model.ranges import Range
 from relay.tables.store.extents import Extent
 
-__all__ = ["ADDED", "KEPT", "REPLACED", "UNCHANGED", "IncompatibleRowsError", "MatchedRows", "PendingWrite"]
+__all__ = [
+    "ADDED",
+    "KEPT",
+    "REPLACED",
+    "TAKEN_FROM_PREFIX",
+    "UNCHANGED",
+    "IncompatibleRowsError",
+    "MatchedRows",
+    "PendingWrite",
+]
 
 ADDED = "added"
 UNCHANGED = "already stored"
@@ -23,6 +32,10 @@ KEPT = "differ from stored rows, which were kept"
 
 class IncompatibleRowsError(Exception):
     """A batch cannot be combined with the stored rows, so nothing of it is stored. The message tells the user why."""
+
+
+TAKEN_FROM_PREFIX = "market-relay.taken-from."
+"""With a ticker, this names the table property for :attr:`PendingWrite.taken_from`."""
 
 
 @dataclass(slots=True)
@@ -38,6 +51,8 @@ class PendingWrite:
         outcomes: of a ``FileRunBatch``, whether each extent is ``NEW``, ``EQUAL`` or ``REPLACING``.
         highest, contested: by ticker, the new highest number, and the time up to which older runs overlap the newest.
             They update the next ``TableVersion``.
+        taken_from: by ticker, the first number of the next stored run that a feed's run may reach, or None if it has
+            passed all. The table's properties keep it, because that run's rows may lie far back in time.
         fetched_ns: by ticker, when the rows were fetched; empty if they are not from a fetch.
     """
 
@@ -50,6 +65,7 @@ class PendingWrite:
     outcomes: list[tuple[Extent, str]] = field(default_factory=list)
     highest: dict[str, int] = field(default_factory=dict)
     contested: dict[str, int] = field(default_factory=dict)
+    taken_from: dict[str, int | None] = field(default_factory=dict)
     fetched_ns: dict[str, int] = field(default_factory=dict)
 
     @classmethod
@@ -71,6 +87,7 @@ class PendingWrite:
         self.outcomes += other.outcomes
         self.highest |= other.highest
         self.contested |= other.contested
+        self.taken_from |= other.taken_from
         self.fetched_ns |= other.fetched_ns
 
 

@@ -26,7 +26,7 @@ from relay.tables.store.pending import MatchedRows, PendingWrite
 from relay.tables.store.rules.late_rows import without_file_copies
 from relay.tables.store.rules.late_states import without_timely_copies
 from relay.tables.store.rules.overlapping_runs import without_overlaps
-from relay.tables.store.rules.taken_numbers import SOURCE_COLUMNS, with_feed_numbers, with_untaken_numbers
+from relay.tables.store.rules.taken_numbers import compared_columns, with_feed_numbers, with_untaken_numbers
 from relay.tables.store.table_version import TableVersion
 
 __all__ = ["append_feed", "append_late_states", "deduplicate_fetched", "rematch_stale_batch"]
@@ -50,12 +50,12 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
     rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns, contested=table.contested)
     if not len(rows):
         return MatchedRows(rows, PendingWrite())
-    stored = _stored_keys(table, rows, SOURCE_COLUMNS)
-    rows, taken_until = with_untaken_numbers(rows, kind, table, stored)
+    stored = _stored_keys(table, rows, compared_columns(kind))
+    rows, taken_from, taken_until = with_untaken_numbers(rows, kind, table, stored)
     found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
     if found.misplaced is not None and batch.on_misplaced is not None:
         batch.on_misplaced(with_feed_numbers(found.misplaced, kind))
-    matched = _deduplicated(table, found.rows, PendingWrite(contested=found.contested), stored)
+    matched = _deduplicated(table, found.rows, PendingWrite(contested=found.contested, taken_from=taken_from), stored)
     highest = matched.pending.highest
     for ticker in taken_until.keys() & highest.keys():
         highest[ticker] = max(highest[ticker], taken_until[ticker])

@@ -6,188 +6,254 @@ A row with a taken number would be dropped as a repeat, and one with an adjacent
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.evidence import Run, find_consecutive_runs, joined
+from relay.model.evidence import Run
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
-from relay.model.kinds.registry import BOOK
+from relay.model.kinds.registry import BOOK, TICK
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX
-from relay.tables.read.exchange_clock import is_undated
 from relay.tables.read.matching import content_keys
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.store.pending import TAKEN_FROM_PREFIX
 from relay.tables.store.rules.overlapping_runs import RUN_GAP, indices_by_ticker, interrupted_tickers
 from relay.tables.store.table_version import TableVersion
 
-__all__ = ["SOURCE_COLUMNS", "FreedRows", "with_feed_numbers", "with_untaken_numbers"]
+__all__ = ["FreedRows", "compared_columns", "with_feed_numbers", "with_untaken_numbers"]
 
-SOURCE_COLUMNS = ("imported_from", "fetched_from")
-"""A row with a value in one of these columns was not numbered by a feed."""
-
+_SOURCE_COLUMNS = ("imported_from", "fetched_from")
+_ID = "exchange_trade_id"
 _MOVE = 2 * 10**14
 """As microseconds, this is six years. No run of the same time has such numbers, and a lower run hides no other."""
-_RUN_ROWS_MAX = 10**9
+_REACH = 10**8
+"""A run is followed up to the stored runs that are this many numbers above it."""
 _NEAR_NS = MINUTE_NS
 """How far from its start time a run's first number can lie."""
-_PAGE_ROWS = 200_000
 
 
 class FreedRows(NamedTuple):
     """A feed's rows, of which none has the number of a different row.
 
     Attributes:
+        taken_from: see :class:`~relay.tables.store.pending.PendingWrite`.
         taken_until: by ticker, the number up to which the feed's next rows must be looked up too.
     """
 
     rows: pa.Table
-    taken_until: Mapping[str, int]
+    taken_from: dict[str, int | None]
+    taken_until: dict[str, int]
+
+
+def compared_columns(kind: Kind) -> Sequence[str]:
+    """Return the columns that :func:`with_untaken_numbers` needs besides ticker, number and time."""
+    return (*_SOURCE_COLUMNS, _ID) if kind is TICK else _SOURCE_COLUMNS
 
 
 def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored: pa.Table) -> FreedRows:
-    """Move the rows whose numbers are taken. Rows that only continue their run cost nothing.
+    """Move the rows whose numbers are taken. Rows that only continue the highest run cost no read.
 
     Args:
-        stored: the ticker, number, time and :data:`SOURCE_COLUMNS` of the stored rows near the rows' time.
+        stored: the stored rows near the time of those rows that are not above their ticker's highest number.
     """
-    name = kind.storage.number
-    if not (tickers := interrupted_tickers(rows, name, table.highest, table.contested)):
-        return FreedRows(rows, {})
-    ours = _Keys.of(rows, name)
-    theirs = _Keys.of(stored, name)
+    found = FreedRows(rows, {}, {})
+    if not (tickers := interrupted_tickers(rows, kind.storage.number, table.highest, table.contested)):
+        return found
+    ours = _Keys.of(rows, kind)
+    theirs = _Keys.of(stored, kind)
     stored_places = indices_by_ticker(stored)
     own_places = indices_by_ticker(rows)
+    snapshot = table.with_cached_keys().snapshot()
     is_moved = np.zeros(len(rows), bool)
-    taken_until = {}
     for ticker in tickers:
         # The rows of a stale batch may have been moved already.
         places = own_places[ticker][~ours.is_moved[own_places[ticker]]]
-        if not len(places):
-            continue
-        own = ours.at(places)
         near = theirs.at(stored_places.get(ticker, places[:0]))
-        is_taken = _has_other_feeds_number(rows, places, own, near, kind, table)
-        is_taken |= _is_next_to_shared_number(own, near, is_taken)
-        if _may_meet_imports(own, near, table.highest.get(ticker, 0)):
-            for run in _imported_runs(table.snapshot(), kind, ticker, own):
-                is_taken |= (own.numbers >= run.first - RUN_GAP) & (own.numbers <= run.last + RUN_GAP)
-                taken_until[ticker] = run.last + RUN_GAP
-        if is_taken.any():
-            is_moved[places] = is_taken | (_shares_instant(own, is_taken) & ~np.isin(own.numbers, near.numbers))
-    return FreedRows(
-        _with_numbers(rows, name, ours.numbers - is_moved * _MOVE) if is_moved.any() else rows, taken_until
-    )
+        feed = _FeedRows(kind, snapshot, ticker, rows, ours.at(places), near)
+        runs: Sequence[Run] = ()
+        if feed.may_reach_stored_runs(table):
+            runs = feed.stored_runs_ahead()
+            found.taken_from[ticker] = feed.next_taken_number(runs)
+        is_moved[places] = is_taken = feed.taken(runs)
+        if runs or is_taken.any():
+            last_moved = int(ours.numbers[places[is_taken]].max(initial=0))
+            found.taken_until[ticker] = max([last_moved + RUN_GAP, *(run.last for run in runs)])
+    return found._replace(rows=_with_numbers(rows, kind, ours.numbers - is_moved * _MOVE)) if is_moved.any() else found
 
 
 def with_feed_numbers(rows: pa.Table, kind: Kind) -> pa.Table:
     """Return rows with the numbers that their feed has given them."""
-    keys = _Keys.of(rows, kind.storage.number)
-    return _with_numbers(rows, kind.storage.number, keys.numbers + keys.is_moved * _MOVE)
+    keys = _Keys.of(rows, kind)
+    return _with_numbers(rows, kind, keys.numbers + keys.is_moved * _MOVE)
 
 
 class _Keys(NamedTuple):
+    """What tells rows apart, and the index of each in its table."""
+
+    places: Any
     numbers: Any
     times: Any
     is_imported: Any
     is_moved: Any
+    ids: pa.Array | None
 
     @classmethod
-    def of(cls, rows: pa.Table, number: str) -> _Keys:
-        numbers = rows[number].to_numpy()
+    def of(cls, rows: pa.Table, kind: Kind) -> _Keys:
+        numbers = rows[kind.storage.number].to_numpy()
         times = rows["time_ns"].to_numpy()
-        is_imported = _is_imported(rows).to_numpy()
+        is_imported = pc.or_(*(rows[name].is_valid() for name in _SOURCE_COLUMNS)).to_numpy()
         # A run's numbers fall behind the time by its age, which is far less than the move.
         is_moved = ~is_imported & (times // 1_000 - numbers > _MOVE * 0.9)
-        return cls(numbers, times, is_imported, is_moved)
+        ids = rows[_ID].cast(pa.string()).combine_chunks() if kind is TICK else None
+        return cls(np.arange(len(rows)), numbers, times, is_imported, is_moved, ids)
 
     def at(self, places: Any) -> _Keys:
-        return _Keys(*(column[places] for column in self))
+        ids = None if self.ids is None else self.ids.take(places)
+        return _Keys._make([*(column[places] for column in self[:-1]), ids])
 
 
-def _is_imported(rows: pa.Table) -> pa.ChunkedArray:
-    return pc.or_(*(rows[name].is_valid() for name in SOURCE_COLUMNS))
+class _FeedRows:
+    """One ticker's rows in a micro-batch, which may be of several attempts, and the stored rows near their time."""
+
+    def __init__(
+        self, kind: Kind, stored: SeriesSnapshot, ticker: str, rows: pa.Table, own: _Keys, near: _Keys
+    ) -> None:
+        self._kind = kind
+        self._stored = stored
+        self._ticker = ticker
+        self._rows = rows
+        self._own = own
+        self._near = near
+        self._has_twin = np.isin(own.numbers, near.numbers)
+        self._is_stored = self._stored_mask()
+        self._was_moved = _is_among(own.numbers - _MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
+        self._has_other_twin = self._other_twin_mask() & ~self._is_stored
+        self._new_numbers = own.numbers[(self._has_other_twin | ~self._has_twin) & ~self._was_moved]
+
+    def may_reach_stored_runs(self, table: TableVersion) -> bool:
+        """Return whether the stored runs must be looked up by number. Their rows need not be near in time any more."""
+        if not len(new := self._new_numbers):
+            return False
+        highest = table.highest.get(self._ticker)
+        taken_from = int(table.metadata.properties.get(TAKEN_FROM_PREFIX + self._ticker, 0))
+        if taken_from and (highest is None or ((new >= taken_from - RUN_GAP) & (new <= highest)).any()):
+            return True
+        first = int(new.min())
+        ahead = np.append(self._near.numbers + RUN_GAP * self._near.is_imported, highest or 0)
+        return bool(((ahead >= first) & (ahead < min(taken_from or INT64_MAX, first + _REACH))).any())
+
+    def stored_runs_ahead(self) -> list[Run]:
+        """Return the stored runs that the rows may reach. They begin near the time that their numbers stand for."""
+        first = int(self._new_numbers.min())
+        runs, _ = self._stored.runs(self._ticker, Range(first * 1_000 - _NEAR_NS, TIME_NS_MAX))
+        return [run for run in runs if run.last + RUN_GAP >= first and run.first < first + _REACH]
+
+    def next_taken_number(self, runs: Sequence[Run]) -> int | None:
+        """Return the first number of the lowest run that an attempt has not passed yet, or None."""
+        behind = self._new_numbers[self._new_numbers <= max((run.last for run in runs), default=0)]
+        return min((run.first for run in runs if len(behind) and run.last > behind.max()), default=None)
+
+    def taken(self, runs: Sequence[Run]) -> Any:
+        """Return which rows must move."""
+        own = self._own
+        is_taken = self._has_other_twin.copy()
+        imported = self._near.numbers[self._near.is_imported]
+        for run in runs:
+            is_inside = (own.numbers >= run.first) & (own.numbers <= run.last)
+            is_before = (own.numbers >= run.first - RUN_GAP) & (own.numbers < run.first)
+            is_after = (own.numbers > run.last) & (own.numbers <= run.last + RUN_GAP)
+            is_taken |= is_inside & ~self._has_twin
+            # A later part of the rows' own run would not begin before them.
+            is_taken |= is_before & ((own.times > run.first_ns) | (run.first in imported))
+            is_taken |= is_after & (run.last in imported)
+        if not (is_taken.any() or self._near.is_moved.any()):
+            return is_taken
+        is_taken = (is_taken & ~self._is_stored) | self._was_moved
+        is_taken |= self._is_next_to_taken_number(is_taken, runs)
+        return (is_taken | self._shares_instant(is_taken)) & ~self._is_stored
+
+    def _stored_mask(self) -> Any:
+        """Return which rows repeat a stored row of a feed: one with their number and time, or with their trade id."""
+        own = self._own
+        near = self._near
+        if not self._has_twin.any():
+            return self._has_twin
+        is_stored = _is_among(own.numbers, own.times, near.at(np.flatnonzero(~near.is_imported)))
+        if own.ids is None or near.ids is None:
+            return is_stored
+        has_stored_id = np.asarray(pc.is_in(own.ids, near.ids.filter(~near.is_imported), skip_nulls=True))
+        return np.where(np.asarray(own.ids.is_valid()), has_stored_id & self._has_twin, is_stored)
+
+    def _other_twin_mask(self) -> Any:
+        """Return which rows have the number of a stored or an earlier row, and are no repeats of it."""
+        own = self._own
+        near = self._near
+        _, firsts, inverse = np.unique(np.append(near.numbers, own.numbers), return_index=True, return_inverse=True)
+        twins = firsts[inverse[len(near.numbers) :]]
+        twin_times = np.append(near.times, own.times)[twins]
+        is_other = twin_times != own.times
+        if own.ids is not None and near.ids is not None:
+            # A page may have a trade with a coarser time than the stream.
+            has_other_id = pc.not_equal(pa.concat_arrays([near.ids, own.ids]).take(twins), own.ids)
+            is_other = np.asarray(has_other_id.fill_null(False)) | (abs(twin_times - own.times) > RECEIPT_LAG_NS)
+        elif self._kind is not BOOK and (is_other & ~self._is_stored).any():
+            earlier = firsts[firsts >= len(near.numbers)] - len(near.numbers)
+            within = Range(int(twin_times[is_other].min()), int(twin_times[is_other].max()) + 1)
+            is_other &= ~self._has_same_content(within, earlier)
+        return is_other | np.append(near.is_imported, own.is_imported)[twins]
+
+    def _has_same_content(self, within: Range, earlier: Any) -> Any:
+        """Return which rows a standby repeats. If they have no exchange time, they have its own times of receipt."""
+        offered = self._rows.take(self._own.places)
+        known = pa.concat_tables([self._stored.read(self._ticker, within), offered.take(earlier)])
+        return np.asarray(pc.is_in(*(_numbered_contents(self._kind, rows) for rows in (offered, known))))
+
+    def _is_next_to_taken_number(self, is_taken: Any, runs: Sequence[Run]) -> Any:
+        """Return which rows lie just before or after those of their attempt whose numbers another run has."""
+        own = self._own
+        near = self._near
+        moved = _times_by_number(near.numbers[near.is_moved] + _MOVE, near.times[near.is_moved])
+        moved |= _times_by_number(own.numbers[is_taken], own.times[is_taken])
+        others = _times_by_number(own.numbers[~is_taken], own.times[~is_taken])
+        others |= _times_by_number(near.numbers, near.times)
+        shared = [one for one in moved if one in others or any(run.first <= one <= run.last for run in runs)]
+        is_outside = ~np.isin(own.numbers, shared)
+        is_next = np.zeros(len(own.numbers), bool)
+        for step in (*range(-RUN_GAP, 0), *range(1, RUN_GAP + 1)):
+            for index in np.flatnonzero(np.isin(own.numbers + step, shared) & is_outside):
+                number = int(own.numbers[index]) + step
+                time_ns = int(own.times[index])
+                # A row belongs to the run whose row is nearer in time. One that was not read is far back.
+                is_next[index] |= abs(time_ns - moved[number]) < abs(time_ns - others.get(number, 0))
+        return is_next
+
+    def _shares_instant(self, is_taken: Any) -> Any:
+        """Return which rows have the timestamp of a taken row of their run. They move too, which keeps their order."""
+        own = self._own
+        order = np.lexsort((own.numbers, own.times))
+        is_first = (np.diff(own.times[order], prepend=0) != 0) | (np.diff(own.numbers[order], prepend=0) > 1)
+        instants = np.empty(len(order), int)
+        instants[order] = np.cumsum(is_first)
+        return np.isin(instants, instants[is_taken])
 
 
-def _may_meet_imports(own: _Keys, near: _Keys, highest: int) -> bool:
-    """Return whether an imported run may reach the rows' numbers. It need not lie near their time any more."""
-    first = int(own.numbers.min())
-    ahead = near.numbers[near.is_imported] + RUN_GAP
-    if highest not in near.numbers:
-        ahead = np.append(ahead, highest)
-    return bool(near.is_moved.any() or ((ahead >= first) & (ahead < first + _RUN_ROWS_MAX)).any())
+def _is_among(numbers: Any, times: Any, others: _Keys) -> Any:
+    """Return which pairs of a number and a time other rows have."""
+    if not len(others.numbers):
+        return np.zeros(len(numbers), bool)
+    known = set(zip(others.numbers.tolist(), others.times.tolist(), strict=True))
+    return np.array([pair in known for pair in zip(numbers.tolist(), times.tolist(), strict=True)], bool)
 
 
-def _imported_runs(stored: SeriesSnapshot, kind: Kind, ticker: str, own: _Keys) -> list[Run]:
-    """Return the imported runs around the rows' numbers. They are found at the time that those numbers stand for."""
-    storage = kind.storage
-    columns = pa.schema([*storage.number_columns, *map(storage.columns.field, SOURCE_COLUMNS)])
-    first = int(own.numbers.min())
-    end_ns = int(own.numbers.max()) * 1_000 + _NEAR_NS
-    left = Range(first * 1_000 - _NEAR_NS, TIME_NS_MAX)
-    runs: list[Run] = []
-    while left:
-        page, page_end_ns = stored.page(ticker, left, _PAGE_ROWS, columns)
-        imported = page.filter(_is_imported(page))
-        imported = imported.filter(pc.less(imported[storage.number], end_ns // 1_000))
-        if not len(imported) and page_end_ns >= end_ns:
-            break
-        runs += find_consecutive_runs(imported, storage.number)
-        left = Range(page_end_ns, left.end_ns)
-    return [run for run in joined(runs) if run.last + RUN_GAP >= first]
-
-
-def _has_other_feeds_number(
-    rows: pa.Table, places: Any, own: _Keys, near: _Keys, kind: Kind, table: TableVersion
-) -> Any:
-    """Return which rows have the number of an earlier row of another attempt, and are no repeats of it."""
-    numbers = np.concatenate([near.numbers, own.numbers])
-    _, firsts, inverse = np.unique(numbers, return_index=True, return_inverse=True)
-    twins = firsts[inverse[len(near.numbers) :]]
-    twin_times = np.concatenate([near.times, own.times])[twins]
-    is_other = abs(twin_times - own.times) > RECEIPT_LAG_NS
-    if not is_other.any() or not kind.has_state or kind is BOOK:
-        return is_other
-    # A standby repeats a state under its number. If its time is that of receipt, it can differ with the hosts' clocks.
-    offered = rows.take(places)
-    doubted = np.flatnonzero(is_other & is_undated(offered))
-    if len(doubted):
-        within = Range(int(twin_times[doubted].min()), int(twin_times[doubted].max()) + 1)
-        stored = table.snapshot().read(offered["ticker"][0].as_py(), within)
-        known = pa.concat_tables([stored, offered.take(firsts[firsts >= len(near.numbers)] - len(near.numbers))])
-        is_repeat = pc.is_in(_numbered_contents(kind, offered.take(doubted)), _numbered_contents(kind, known))
-        is_other[doubted] = ~is_repeat.to_numpy(zero_copy_only=False)
-    return is_other
-
-
-def _is_next_to_shared_number(own: _Keys, near: _Keys, is_taken: Any) -> Any:
-    """Return which rows lie just before or after those of their attempt whose numbers another attempt has."""
-    is_shared = near.is_moved & np.isin(near.numbers + _MOVE, near.numbers) if near.is_moved.any() else near.is_moved
-    numbers = np.concatenate([near.numbers[is_shared] + _MOVE, own.numbers[is_taken]])
-    times = np.concatenate([near.times[is_shared], own.times[is_taken]])
-    is_next = np.zeros(len(own.numbers), bool)
-    if len(numbers):
-        order = np.argsort(numbers)
-        following = numbers[order].searchsorted(own.numbers)
-        for places in (following - 1, following):
-            nearest = order.take(places, mode="clip")
-            is_close = abs(numbers[nearest] - own.numbers) <= RUN_GAP
-            is_next |= is_close & (abs(times[nearest] - own.times) <= RECEIPT_LAG_NS)
-    return is_next
-
-
-def _shares_instant(own: _Keys, is_taken: Any) -> Any:
-    """Return which rows have the timestamp of a taken row of their run. They move too, which keeps their order."""
-    order = np.lexsort((own.numbers, own.times))
-    is_first = (np.diff(own.times[order], prepend=0) != 0) | (np.diff(own.numbers[order], prepend=0) > 1)
-    instants = np.empty(len(order), int)
-    instants[order] = np.cumsum(is_first)
-    return np.isin(instants, instants[is_taken])
+def _times_by_number(numbers: Any, times: Any) -> dict[int, int]:
+    return dict(zip(numbers.tolist(), times.tolist(), strict=True))
 
 
 def _numbered_contents(kind: Kind, rows: pa.Table) -> pa.Array:
@@ -195,5 +261,6 @@ def _numbered_contents(kind: Kind, rows: pa.Table) -> pa.Array:
     return pc.binary_join_element_wise(numbers, content_keys(kind, rows), " ")
 
 
-def _with_numbers(rows: pa.Table, name: str, numbers: Any) -> pa.Table:
+def _with_numbers(rows: pa.Table, kind: Kind, numbers: Any) -> pa.Table:
+    name = kind.storage.number
     return rows.set_column(rows.schema.get_field_index(name), rows.schema.field(name), pa.array(numbers))

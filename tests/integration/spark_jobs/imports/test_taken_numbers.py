@@ -134,15 +134,26 @@ def test_trades_keep_their_order_where_the_numbers_meet(ours, theirs, meeting):
     assert [row["exchange_trade_id"] for row in ours.rows(TICK, BYBIT)] == recorded["exchange_trade_id"].to_pylist()
 
 
-@pytest.mark.parametrize("meeting", [-20, 10, 80, 300])
-def test_the_updates_of_two_books_never_mix(ours, theirs, meeting):
-    theirs.store(BOOK, book_rows([range(20, 100)]))
-    ours.fill(theirs.data)
-    filled = len(ours.rows(BOOK, BYBIT))
-    recorded = numbered_from(BOOK, book_rows([range(1_000)]), numbers(ours, BOOK)[0] - meeting)
+@pytest.mark.parametrize("is_filled", [True, False])
+@pytest.mark.parametrize("meeting", [-20, 10, 80, 500])
+def test_the_updates_of_two_books_never_mix(ours, theirs, meeting, is_filled):
+    other = book_rows([range(20, 100)])
+    if is_filled:
+        theirs.store(BOOK, other)
+        ours.fill(theirs.data)
+    else:
+        sink(ours, BOOK, other)
+    filled = len(taken := numbers(ours, BOOK))
+    recorded = numbered_from(BOOK, book_rows([range(1_000)]), taken[0] - meeting)
+    # One batch begins just after the other run's numbers. One sink starts when that run is long past.
+    cuts = sorted({50, 400, meeting + filled, 800})
 
-    sink(ours, BOOK, recorded, [50, 200, 600])
+    sink(ours, BOOK, recorded, cuts, restarts=[400])
+    stored = ours.rows(BOOK, BYBIT)
+    sink(ours, BOOK, recorded[5:], [450], restarts=[0])
 
+    assert ours.rows(BOOK, BYBIT) == stored
+    assert not [name for name in ours.writer.version("books").metadata.properties if "taken-from" in name]
     rows = pa.Table.from_pylist(ours.rows(BOOK, BYBIT), BOOK.storage.columns)
     assert len(pc.unique(rows["number"])) == len(rows) == filled + len(recorded)
     whole = Range(at(1), at(999))
@@ -153,13 +164,14 @@ def test_the_updates_of_two_books_never_mix(ours, theirs, meeting):
     assert [len(book.bids) for book in stored_books(pager(rows), list(map(at, steps)))] == [step + 1 for step in steps]
 
 
+@pytest.mark.parametrize("offset", [300, 1_500])
 @pytest.mark.parametrize("cuts", [[], [1_000, 2_000, 3_000, 4_000, 5_000]])
 @pytest.mark.parametrize(("is_dated", "has_sequences"), [(True, True), (False, True), (False, False)])
-def test_an_attempt_that_outlasts_another_keeps_the_quotes_with_its_numbers(ours, is_dated, has_sequences, cuts):
+def test_an_attempt_that_outlasts_another_keeps_its_quotes(ours, is_dated, has_sequences, cuts, offset):
     options = {"is_dated": is_dated, "has_sequences": has_sequences}
     first = START_NS // 1_000
     lasting = numbered_from(QUOTE, received_quotes([range(4_000)], 20 * MS, **options), first)
-    ending = numbered_from(QUOTE, received_quotes([range(100, 2_000)], 21 * MS, **options), first + 1_500)
+    ending = numbered_from(QUOTE, received_quotes([range(100, 2_000)], 21 * MS, **options), first + offset)
     logged = with_column(pa.concat_tables([lasting, ending]).sort_by("received_ns"), "log_offset", range(5_900))
 
     late = sink(ours, QUOTE, logged, cuts)
@@ -167,6 +179,14 @@ def test_an_attempt_that_outlasts_another_keeps_the_quotes_with_its_numbers(ours
     # Without a sequence, the state with which a subscription begins cannot be recognized as a copy.
     assert_absent_quotes_are_missing(ours, range(4_000), repeated=[] if has_sequences else [101])
     assert {*stored_amounts(ours), *(row["bid_amount"] for row in late)} == set(range(1, 4_001))
+
+
+def test_trades_of_two_attempts_are_told_apart_by_their_ids(ours):
+    trades = local_trades([range(100)])
+    first = START_NS // 1_000
+    sink(ours, TICK, numbered_from(TICK, trades[:100], first + 4))
+    sink(ours, TICK, numbered_from(TICK, trades, first))
+    assert [row["exchange_trade_id"] for row in ours.rows(TICK, BYBIT)] == trades["exchange_trade_id"].to_pylist()
 
 
 def test_a_standby_with_another_clock_repeats_no_quote(ours):
