@@ -57,8 +57,9 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
         batch.on_misplaced(with_feed_numbers(found.misplaced, kind))
     matched = _deduplicated(table, found.rows, PendingWrite(contested=found.contested, taken_from=taken_from), stored)
     highest = matched.pending.highest
-    for ticker in taken_until.keys() & highest.keys():
-        highest[ticker] = max(highest[ticker], taken_until[ticker])
+    for ticker, number in taken_until.items():
+        if ticker in highest or ticker in table.highest:
+            highest[ticker] = max(number, highest.get(ticker, 0))
     return matched
 
 

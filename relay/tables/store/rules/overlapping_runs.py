@@ -22,8 +22,18 @@ from relay.model.ranges import Range
 from relay.model.sources import file_source, is_raw_source
 from relay.tables.read.matching import unambiguous_content_keys
 
-__all__ = ["RUN_GAP", "DeduplicatedRows", "indices_by_ticker", "interrupted_tickers", "without_overlaps"]
+__all__ = [
+    "MOVE",
+    "RUN_GAP",
+    "DeduplicatedRows",
+    "are_moved",
+    "indices_by_ticker",
+    "interrupted_tickers",
+    "without_overlaps",
+]
 
+MOVE = 2 * 10**14
+"""By how much a taken number is lowered. As microseconds, this is six years, so no run of the same time is that low."""
 RUN_GAP = 2
 """Numbers that are this close belong to one attempt, which skips a single number where its times step back."""
 _AHEAD_NS = 2 * SECOND_NS
@@ -105,6 +115,11 @@ def interrupted_tickers(
     is_next &= lasts - firsts + 1 == counts
     is_next &= totals["time_ns_min"].to_numpy() > np.array([contested.get(ticker, 0) for ticker in tickers], np.int64)
     return list(tickers[is_local(firsts) & ~is_next])
+
+
+def are_moved(numbers: Any, times_ns: Any) -> Any:
+    """Return which local numbers of a feed were lowered. Others lie behind the time only by the age of their run."""
+    return times_ns // 1_000 - numbers > MOVE * 0.9
 
 
 def _read_possible_duplicates(offered: pa.Table, kind: Kind, read: Callable[[list[str], Range], pa.Table]) -> pa.Table:
@@ -233,8 +248,9 @@ class _TickerRuns:
             self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
             if other.start > run.start:
                 is_covered = (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
-                if (self._offsets[theirs] < 0).all():
-                    # An import may lack rows unnoticed, and its copies of the others are recognized by their content.
+                if (self._offsets[theirs] < 0).all() or are_moved(self._numbers[run.start], times[0]):
+                    # An import may lack rows unnoticed, and a run around moved rows may mix two attempts. So only the
+                    # content shows which rows are copies.
                     is_covered &= self._is_undated[run]
                 is_in_other_run |= is_covered
                 if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:

@@ -21,18 +21,16 @@ from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX
-from relay.tables.read.matching import content_keys
+from relay.tables.read.matching import content_keys, unambiguous_content_keys
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.pending import TAKEN_FROM_PREFIX
-from relay.tables.store.rules.overlapping_runs import RUN_GAP, indices_by_ticker, interrupted_tickers
+from relay.tables.store.rules.overlapping_runs import MOVE, RUN_GAP, are_moved, indices_by_ticker, interrupted_tickers
 from relay.tables.store.table_version import TableVersion
 
 __all__ = ["FreedRows", "compared_columns", "with_feed_numbers", "with_untaken_numbers"]
 
 _SOURCE_COLUMNS = ("imported_from", "fetched_from")
 _ID = "exchange_trade_id"
-_MOVE = 2 * 10**14
-"""As microseconds, this is six years. No run of the same time has such numbers, and a lower run hides no other."""
 _REACH = 10**8
 """A run is followed up to the stored runs that are this many numbers above it."""
 _NEAR_NS = MINUTE_NS
@@ -40,7 +38,7 @@ _NEAR_NS = MINUTE_NS
 
 
 class FreedRows(NamedTuple):
-    """A feed's rows, of which none has the number of a different row.
+    """A feed's rows, of which none has the number of a different row. Some copies of other rows are left out.
 
     Attributes:
         taken_from: see :class:`~relay.tables.store.pending.PendingWrite`.
@@ -71,7 +69,8 @@ def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored
     stored_places = indices_by_ticker(stored)
     own_places = indices_by_ticker(rows)
     snapshot = table.with_cached_keys().snapshot()
-    is_moved = np.zeros(len(rows), bool)
+    numbers = ours.numbers.copy()
+    is_kept = np.ones(len(rows), bool)
     for ticker in tickers:
         # The rows of a stale batch may have been moved already.
         places = own_places[ticker][~ours.is_moved[own_places[ticker]]]
@@ -81,17 +80,26 @@ def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored
         if feed.may_reach_stored_runs(table):
             runs = feed.stored_runs_ahead()
             found.taken_from[ticker] = feed.next_taken_number(runs)
-        is_moved[places] = is_taken = feed.taken(runs)
-        if runs or is_taken.any():
-            last_moved = int(ours.numbers[places[is_taken]].max(initial=0))
-            found.taken_until[ticker] = max([last_moved + RUN_GAP, *(run.last for run in runs)])
-    return found._replace(rows=_with_numbers(rows, kind, ours.numbers - is_moved * _MOVE)) if is_moved.any() else found
+        is_taken = feed.taken(runs)
+        is_copy = feed.copies(is_taken)
+        is_kept[places] = ~is_copy
+        if runs or is_taken.any() or is_copy.any():
+            last = int(ours.numbers[places[is_taken | is_copy]].max(initial=0))
+            found.taken_until[ticker] = max([last + RUN_GAP, *(run.last for run in runs)])
+        if len(moved := places[is_taken & ~is_copy]):
+            numbers[moved] -= MOVE
+            # Two attempts may both have to move a number.
+            lowered = _with_numbers(rows.take(moved), kind, numbers[moved])
+            is_taken_too = _FeedRows(kind, snapshot, ticker, lowered, _Keys.of(lowered, kind), near).has_other_twin
+            numbers[moved[is_taken_too]] -= MOVE
+    return found._replace(rows=_with_numbers(rows, kind, numbers).filter(is_kept)) if found.taken_until else found
 
 
 def with_feed_numbers(rows: pa.Table, kind: Kind) -> pa.Table:
     """Return rows with the numbers that their feed has given them."""
     keys = _Keys.of(rows, kind)
-    return _with_numbers(rows, kind, keys.numbers + keys.is_moved * _MOVE)
+    moves = np.rint((keys.times // 1_000 - keys.numbers) / MOVE).astype(np.int64) * keys.is_moved
+    return _with_numbers(rows, kind, keys.numbers + moves * MOVE)
 
 
 class _Keys(NamedTuple):
@@ -109,8 +117,7 @@ class _Keys(NamedTuple):
         numbers = rows[kind.storage.number].to_numpy()
         times = rows["time_ns"].to_numpy()
         is_imported = pc.or_(*(rows[name].is_valid() for name in _SOURCE_COLUMNS)).to_numpy()
-        # A run's numbers fall behind the time by its age, which is far less than the move.
-        is_moved = ~is_imported & (times // 1_000 - numbers > _MOVE * 0.9)
+        is_moved = ~is_imported & are_moved(numbers, times)
         ids = rows[_ID].cast(pa.string()).combine_chunks() if kind is TICK else None
         return cls(np.arange(len(rows)), numbers, times, is_imported, is_moved, ids)
 
@@ -133,9 +140,9 @@ class _FeedRows:
         self._near = near
         self._has_twin = np.isin(own.numbers, near.numbers)
         self._is_stored = self._stored_mask()
-        self._was_moved = _is_among(own.numbers - _MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
-        self._has_other_twin = self._other_twin_mask() & ~self._is_stored
-        self._new_numbers = own.numbers[(self._has_other_twin | ~self._has_twin) & ~self._was_moved]
+        self._was_moved = _is_among(own.numbers - MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
+        self.has_other_twin = self._other_twin_mask() & ~self._is_stored
+        self._new_numbers = own.numbers[(self.has_other_twin | ~self._has_twin) & ~self._was_moved]
 
     def may_reach_stored_runs(self, table: TableVersion) -> bool:
         """Return whether the stored runs must be looked up by number. Their rows need not be near in time any more."""
@@ -163,15 +170,15 @@ class _FeedRows:
     def taken(self, runs: Sequence[Run]) -> Any:
         """Return which rows must move."""
         own = self._own
-        is_taken = self._has_other_twin.copy()
+        is_taken = self.has_other_twin.copy()
         imported = self._near.numbers[self._near.is_imported]
         for run in runs:
             is_inside = (own.numbers >= run.first) & (own.numbers <= run.last)
             is_before = (own.numbers >= run.first - RUN_GAP) & (own.numbers < run.first)
             is_after = (own.numbers > run.last) & (own.numbers <= run.last + RUN_GAP)
             is_taken |= is_inside & ~self._has_twin
-            # A later part of the rows' own run would not begin before them.
-            is_taken |= is_before & ((own.times > run.first_ns) | (run.first in imported))
+            # A later part of the rows' own run would not begin long before them.
+            is_taken |= is_before & ((own.times > run.first_ns + RECEIPT_LAG_NS) | (run.first in imported))
             is_taken |= is_after & (run.last in imported)
         if not (is_taken.any() or self._near.is_moved.any()):
             return is_taken
@@ -180,16 +187,14 @@ class _FeedRows:
         return (is_taken | self._shares_instant(is_taken)) & ~self._is_stored
 
     def _stored_mask(self) -> Any:
-        """Return which rows repeat a stored row of a feed: one with their number and time, or with their trade id."""
+        """Return which rows repeat a stored row of a feed: a state with its number and time, or a trade with its id."""
         own = self._own
-        near = self._near
-        if not self._has_twin.any():
-            return self._has_twin
-        is_stored = _is_among(own.numbers, own.times, near.at(np.flatnonzero(~near.is_imported)))
-        if own.ids is None or near.ids is None:
-            return is_stored
-        has_stored_id = np.asarray(pc.is_in(own.ids, near.ids.filter(~near.is_imported), skip_nulls=True))
-        return np.where(np.asarray(own.ids.is_valid()), has_stored_id & self._has_twin, is_stored)
+        if not self._has_twin.any() or not (self._kind.has_state or self._kind is TICK):
+            return np.zeros(len(own.numbers), bool)
+        feed = self._near.at(np.flatnonzero(~self._near.is_imported))
+        if own.ids is None or feed.ids is None:
+            return _is_among(own.numbers, own.times, feed)
+        return np.asarray(pc.is_in(_numbered(own.numbers, own.ids), _numbered(feed.numbers, feed.ids), skip_nulls=True))
 
     def _other_twin_mask(self) -> Any:
         """Return which rows have the number of a stored or an earlier row, and are no repeats of it."""
@@ -199,15 +204,46 @@ class _FeedRows:
         twins = firsts[inverse[len(near.numbers) :]]
         twin_times = np.append(near.times, own.times)[twins]
         is_other = twin_times != own.times
+        has_twin = twins != np.arange(len(twins)) + len(near.numbers)
+        is_doubted = is_other & (self._kind is not BOOK) if self._kind.has_state else has_twin
         if own.ids is not None and near.ids is not None:
-            # A page may have a trade with a coarser time than the stream.
+            # Many trades share a time, and a page may have a coarser time than the stream.
             has_other_id = pc.not_equal(pa.concat_arrays([near.ids, own.ids]).take(twins), own.ids)
-            is_other = np.asarray(has_other_id.fill_null(False)) | (abs(twin_times - own.times) > RECEIPT_LAG_NS)
-        elif self._kind is not BOOK and (is_other & ~self._is_stored).any():
+            is_other = np.asarray(has_other_id.fill_null(False))
+            is_doubted = np.asarray(has_other_id.is_null()) & has_twin
+        if (is_doubted := is_doubted & ~self._is_stored).any():
             earlier = firsts[firsts >= len(near.numbers)] - len(near.numbers)
-            within = Range(int(twin_times[is_other].min()), int(twin_times[is_other].max()) + 1)
-            is_other &= ~self._has_same_content(within, earlier)
+            within = Range(int(twin_times[is_doubted].min()), int(twin_times[is_doubted].max()) + 1)
+            is_other = np.where(is_doubted, ~self._has_same_content(within, earlier), is_other)
         return is_other | np.append(near.is_imported, own.is_imported)[twins]
+
+    def copies(self, is_taken: Any) -> Any:
+        """Return which rows were delivered before, if numbers have met. The runs may then mix two attempts.
+
+        Only rows whose content identifies them are compared: trades with an id, and states with a time or a sequence.
+        """
+        own = self._own
+        is_copy = np.zeros(len(own.numbers), bool)
+        has_met = is_taken.any() or self._near.is_moved.any() or self._has_shifted_id()
+        if not has_met or self._kind is BOOK or not (self._kind.has_state or self._kind is TICK):
+            return is_copy
+        within = Range(int(own.times.min()) - RECEIPT_LAG_NS, int(own.times.max()) + RECEIPT_LAG_NS)
+        stored = self._stored.read(self._ticker, within)
+        seen = set(unambiguous_content_keys(self._kind, stored).to_pylist())
+        keys = unambiguous_content_keys(self._kind, self._rows.take(own.places)).to_pylist()
+        # Of two copies, the one that need not move is kept.
+        for index in np.argsort(is_taken, kind="stable").tolist():
+            is_copy[index] = keys[index] is not None and keys[index] in seen
+            seen.add(keys[index])
+        return is_copy if own.ids is None else is_copy & np.asarray(own.ids.is_valid())
+
+    def _has_shifted_id(self) -> bool:
+        """Return whether a trade is stored under a close number, as when two attempts begin in one millisecond."""
+        if self._own.ids is None or self._near.ids is None or not len(self._near.ids):
+            return False
+        places = np.asarray(pc.index_in(self._own.ids, self._near.ids, skip_nulls=True).fill_null(-1))
+        shifts = abs(self._near.numbers[places] - self._own.numbers)[places >= 0]
+        return bool(((shifts > 0) & (shifts < 1_000)).any())
 
     def _has_same_content(self, within: Range, earlier: Any) -> Any:
         """Return which rows a standby repeats. If they have no exchange time, they have its own times of receipt."""
@@ -219,12 +255,12 @@ class _FeedRows:
         """Return which rows lie just before or after those of their attempt whose numbers another run has."""
         own = self._own
         near = self._near
-        moved = _times_by_number(near.numbers[near.is_moved] + _MOVE, near.times[near.is_moved])
+        moved = _times_by_number(near.numbers[near.is_moved] + MOVE, near.times[near.is_moved])
         moved |= _times_by_number(own.numbers[is_taken], own.times[is_taken])
         others = _times_by_number(own.numbers[~is_taken], own.times[~is_taken])
         others |= _times_by_number(near.numbers, near.times)
         shared = [one for one in moved if one in others or any(run.first <= one <= run.last for run in runs)]
-        is_outside = ~np.isin(own.numbers, shared)
+        is_outside = ~np.isin(own.numbers, own.numbers[is_taken])
         is_next = np.zeros(len(own.numbers), bool)
         for step in (*range(-RUN_GAP, 0), *range(1, RUN_GAP + 1)):
             for index in np.flatnonzero(np.isin(own.numbers + step, shared) & is_outside):
@@ -257,8 +293,11 @@ def _times_by_number(numbers: Any, times: Any) -> dict[int, int]:
 
 
 def _numbered_contents(kind: Kind, rows: pa.Table) -> pa.Array:
-    numbers = rows[kind.storage.number].combine_chunks().cast(pa.string())
-    return pc.binary_join_element_wise(numbers, content_keys(kind, rows), " ")
+    return _numbered(rows[kind.storage.number].to_numpy(), content_keys(kind, rows))
+
+
+def _numbered(numbers: Any, texts: pa.Array) -> pa.Array:
+    return pc.binary_join_element_wise(pa.array(numbers).cast(pa.string()), texts, " ")
 
 
 def _with_numbers(rows: pa.Table, kind: Kind, numbers: Any) -> pa.Table:

@@ -1,6 +1,7 @@
 """A feed's rows reach the sink after other rows were stored under their local numbers."""
 
 import time
+from decimal import Decimal
 from itertools import pairwise
 from random import Random
 
@@ -187,6 +188,34 @@ def test_trades_of_two_attempts_are_told_apart_by_their_ids(ours):
     sink(ours, TICK, numbered_from(TICK, trades[:100], first + 4))
     sink(ours, TICK, numbered_from(TICK, trades, first))
     assert [row["exchange_trade_id"] for row in ours.rows(TICK, BYBIT)] == trades["exchange_trade_id"].to_pylist()
+
+
+@pytest.mark.parametrize("cut", [10, 18, 19, 24])
+@pytest.mark.parametrize("is_first_lasting", [True, False])
+def test_two_attempts_that_begin_in_one_millisecond_store_each_trade_once(ours, is_first_lasting, cut):
+    trades = local_trades([range(20)])
+    first, second = (numbered_from(TICK, trades[start:], START_NS // 1_000) for start in (0, 2))
+    lasting, ending = (first, second[:18]) if is_first_lasting else (second, first[:20])
+    sink(ours, TICK, first[:4])
+    sink(ours, TICK, ending)
+    sink(ours, TICK, lasting, [cut])
+    assert [row["exchange_trade_id"] for row in ours.rows(TICK, BYBIT)] == trades["exchange_trade_id"].to_pylist()
+
+
+def test_a_trade_without_an_id_is_no_repeat_of_another_with_its_number(ours):
+    trades = with_column(local_trades([range(10)], has_ids=False), "amount", map(Decimal, range(1, 21)))
+    sink(ours, TICK, numbered_from(TICK, trades[:10], START_NS // 1_000))
+    sink(ours, TICK, numbered_from(TICK, trades[2:], START_NS // 1_000))
+    assert sorted(row["amount"] for row in ours.rows(TICK, BYBIT)) == list(range(1, 21))
+
+
+def test_rows_that_arrive_after_the_rest_of_their_run_keep_their_numbers(ours):
+    trades = local_trades([range(10)])
+    # The times step back at the cut between the two attempts.
+    trades = with_column(trades, "time_ns", [at(index) if index != 10 else at(9) - MS for index in range(20)])
+    for part in (trades[:5], trades[10:], trades[5:10]):
+        sink(ours, TICK, part)
+    assert sorted(numbers(ours, TICK)) == trades["trade_number"].to_pylist()
 
 
 def test_a_standby_with_another_clock_repeats_no_quote(ours):
