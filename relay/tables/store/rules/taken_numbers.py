@@ -86,7 +86,8 @@ def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored
         if runs or is_taken.any() or is_copy.any():
             last = int(ours.numbers[places[is_taken | is_copy]].max(initial=0))
             found.taken_until[ticker] = max([last + RUN_GAP, *(run.last for run in runs)])
-        if len(moved := places[is_taken & ~is_copy]):
+        moved = places[is_taken & ~is_copy]
+        if len(moved):
             numbers[moved] -= MOVE
             # Two attempts may both have to move a number.
             lowered = _with_numbers(rows.take(moved), kind, numbers[moved])
@@ -146,7 +147,8 @@ class _FeedRows:
 
     def may_reach_stored_runs(self, table: TableVersion) -> bool:
         """Return whether the stored runs must be looked up by number. Their rows need not be near in time any more."""
-        if not len(new := self._new_numbers):
+        new = self._new_numbers
+        if not len(new):
             return False
         highest = table.highest.get(self._ticker)
         taken_from = int(table.metadata.properties.get(TAKEN_FROM_PREFIX + self._ticker, 0))
