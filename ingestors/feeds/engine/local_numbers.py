@@ -28,6 +28,8 @@ _REMEMBERED_MAX = 5_000
 _PASSED_ON_MAX = 200
 """How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
 _SET_ASIDE_MAX = 100
+_UNREPORTED_MAX = 1_000
+"""How many numbers after the manager's position an earlier attempt may have given to the trades of one instant."""
 _OTHER_SOURCE_STEP_NS = SECOND_NS
 """REST, a snapshot or another attempt may have cut a trade's time, at most to whole seconds."""
 _COMPOSITE_ID = re.compile(r".+( \d+){4}")
@@ -59,6 +61,7 @@ class LocalNumbering:
     ) -> None:
         self._has_composite_ids = has_composite_ids
         self._number = resume_after or 0
+        self._lowest_first = self._number + _UNREPORTED_MAX
         self._floor_ns = resumed_ns
         self._last: LiveTrade | None = None
         self._began_ns = 0
@@ -295,9 +298,12 @@ class LocalNumbering:
         for trade in trades:
             if trade.native_id in self._seen or (self._last is None and trade.time_ns <= self._floor_ns):
                 continue
-            # At least one number is skipped between runs: consecutive numbers prove that nothing is missing.
-            self._number = self._number + 1 if self._last else max(trade.time_ns // 1_000, self._number + 2)
-            self._began_ns = self._began_ns if self._last else trade.time_ns
+            if self._last:
+                self._number += 1
+            else:
+                # At least one number is skipped between runs: consecutive numbers prove that nothing is missing.
+                self._number = max(trade.time_ns // 1_000, self._number + 2, self._lowest_first)
+                self._began_ns = trade.time_ns
             self._last = replace(trade, number=self._number)
             numbered.append(self._last)
             self.mark_seen((trade,), are_live=are_live)

@@ -80,7 +80,15 @@ def test_a_new_attempt_leaves_out_what_the_one_before_may_have_published():
     numbering = LocalNumbering(resume_after=T0_NS // 1_000 + 10**6, resumed_ns=trades(0, 3)[-1].time_ns)
     assert numbering.on_snapshot_trades(trades(3, 6)) == []
     found = numbering.on_live(trades(0, 8))
-    assert (ids(found), found[0].number) == ([6, 7], T0_NS // 1_000 + 10**6 + 2)
+    assert (ids(found), found[0].number) == ([6, 7], T0_NS // 1_000 + 10**6 + 1_000)
+
+
+def test_a_new_attempt_does_not_continue_the_run_that_a_dead_one_has_begun_with_the_same_trade():
+    page = [LiveTrade(0, T0_NS + 894 * 10**6, 1, 0, 1, 0, False, 0, native_id="1")]
+    [dead] = LocalNumbering().begin_with_newest(page)
+    # The manager has only heard of the position before that run.
+    [again] = LocalNumbering(dead.number - 1).begin_with_newest(page)
+    assert again.number > dead.number + 2
 
 
 def test_trades_of_one_time_may_have_another_order_by_rest():
