@@ -29,7 +29,8 @@ from relay.tables.store.table_version import TableVersion
 
 __all__ = ["FreedRows", "compared_columns", "with_feed_numbers", "with_untaken_numbers"]
 
-_SOURCE_COLUMNS = ("imported_from", "fetched_from")
+_FILE = "imported_from"
+"""``fetched_from`` does not tell who has numbered a row, because a feed also numbers the trades of its own pages."""
 _ID = "exchange_trade_id"
 _REACH = 10**8
 """A run is followed up to the stored runs that are this many numbers above it."""
@@ -52,7 +53,7 @@ class FreedRows(NamedTuple):
 
 def compared_columns(kind: Kind) -> Sequence[str]:
     """Return the columns that :func:`with_untaken_numbers` needs besides ticker, number and time."""
-    return (*_SOURCE_COLUMNS, _ID) if kind is TICK else _SOURCE_COLUMNS
+    return (_FILE, _ID) if kind is TICK else (_FILE,)
 
 
 def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored: pa.Table) -> FreedRows:
@@ -117,7 +118,7 @@ class _Keys(NamedTuple):
     def of(cls, rows: pa.Table, kind: Kind) -> _Keys:
         numbers = rows[kind.storage.number].to_numpy()
         times = rows["time_ns"].to_numpy()
-        is_imported = pc.or_(*(rows[name].is_valid() for name in _SOURCE_COLUMNS)).to_numpy()
+        is_imported = rows[_FILE].is_valid().to_numpy()
         is_moved = ~is_imported & are_moved(numbers, times)
         ids = rows[_ID].cast(pa.string()).combine_chunks() if kind is TICK else None
         return cls(np.arange(len(rows)), numbers, times, is_imported, is_moved, ids)
