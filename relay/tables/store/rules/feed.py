@@ -5,7 +5,7 @@ A number above its ticker's highest stored one is new without a lookup, so rows 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -14,7 +14,8 @@ import pyarrow.compute as pc
 
 from relay.errors import RetryableError
 from relay.model.kinds.matching import RECEIPT_LAG_NS
-from relay.model.kinds.registry import BOOK, KINDS
+from relay.model.kinds.registry import KINDS
+from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
@@ -51,11 +52,12 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
     if not len(rows):
         return MatchedRows(rows, PendingWrite())
     stored = _stored_keys(table, rows, compared_columns(kind))
-    rows, taken_from, taken_until = with_untaken_numbers(rows, kind, table, stored)
-    found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
+    rows, taken_from, taken_until, met = with_untaken_numbers(rows, kind, table, stored)
+    found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested, met=met)
     if found.misplaced is not None and batch.on_misplaced is not None:
         batch.on_misplaced(with_feed_numbers(found.misplaced, kind))
-    matched = _deduplicated(table, found.rows, PendingWrite(contested=found.contested, taken_from=taken_from), stored)
+    contested = _contested_times(table, rows, stored, found.contested)
+    matched = _deduplicated(table, found.rows, PendingWrite(contested=contested, taken_from=taken_from), stored)
     highest = matched.pending.highest
     for ticker, number in taken_until.items():
         if ticker in highest or ticker in table.highest:
@@ -125,7 +127,6 @@ def _deduplicated(
     elif len(stored):
         stored = stored.filter(pc.is_in(stored["ticker"], pa.array(list(pending.highest))))
     if len(stored):
-        _contest_later_states(table, rows, stored, pending)
         stored = stored.select(key).cast(new.select(key).schema).sort_by([(name, "ascending") for name in key])
         for ticker, number in _last_numbers(stored, table.number).items():
             pending.highest[ticker] = max(number, pending.highest[ticker])
@@ -133,19 +134,24 @@ def _deduplicated(
     return MatchedRows(rows, pending, new["row"], may_share=True)
 
 
-def _contest_later_states(table: TableVersion, rows: pa.Table, stored: pa.Table, pending: PendingWrite) -> None:
-    """Note up to when stored states are ahead of a feed, whose rows must be looked up until it has passed them.
+def _contested_times(table: TableVersion, rows: pa.Table, stored: pa.Table, found: Mapping[str, int]) -> dict[str, int]:
+    """Return, by ticker, the time up to which the next rows must be looked up although their numbers continue the run.
 
-    Numbers do not show that: a run that waited for the sink may be higher than the one that a fill has stored over it.
+    Rows that are earlier than the stored ones may be another attempt's, or lie under a fill, whatever their numbers.
+
+    Args:
+        found: the times up to which runs with other numbers overlap.
     """
-    kind = KINDS[KIND_OF_TABLE[table.name]]
-    if not kind.has_state or kind is BOOK or kind.storage.table != table.name:
-        return
-    reached = _last_times(rows)
+    local = rows.select(["ticker", "time_ns"]).filter(is_local(rows[table.number].to_numpy()))
+    reached = _last_times(local)
+    contested = {ticker: time_ns - 1 for ticker, time_ns in reached.items()}
     for ticker, time_ns in _last_times(stored).items():
-        if time_ns > reached[ticker]:
-            known_ns = max(pending.contested.get(ticker, 0), table.contested.get(ticker, 0))
-            pending.contested[ticker] = max(time_ns + RECEIPT_LAG_NS, known_ns)
+        if time_ns > reached.get(ticker, time_ns):
+            contested[ticker] = time_ns + RECEIPT_LAG_NS
+    return {
+        ticker: max(time_ns, found.get(ticker, 0), table.contested.get(ticker, 0))
+        for ticker, time_ns in contested.items()
+    }
 
 
 def _last_times(rows: pa.Table) -> dict[str, int]:
@@ -176,8 +182,12 @@ def _stored_keys(table: TableVersion, rows: pa.Table, more: Sequence[str] = ()) 
     storage = SERIES_TABLES[table.name]
     columns = pa.schema([*storage.number_columns, *map(storage.columns.field, ("ticker", *more))])
     tickers = rows["ticker"].combine_chunks().dictionary_encode()
-    highest = [table.highest.get(ticker, INT64_MAX) for ticker in tickers.dictionary.to_numpy(zero_copy_only=False)]
-    is_uncertain = rows[table.number].to_numpy() <= np.array(highest, np.int64)[tickers.indices.to_numpy()]
+    names = tickers.dictionary.to_pylist()
+    highest = [table.highest.get(ticker, INT64_MAX) for ticker in names]
+    contested = [table.contested.get(ticker, 0) for ticker in names]
+    places = tickers.indices.to_numpy()
+    is_uncertain = rows[table.number].to_numpy() <= np.array(highest, np.int64)[places]
+    is_uncertain |= rows["time_ns"].to_numpy() <= np.array(contested, np.int64)[places]
     if not is_uncertain.any():
         return columns.empty_table()
     uncertain = rows.select(["ticker", "time_ns"]).filter(is_uncertain)

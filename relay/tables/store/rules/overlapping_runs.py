@@ -6,7 +6,7 @@ then cover the same time. Trades with ids of the exchange need none of this, and
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -23,17 +23,13 @@ from relay.model.sources import file_source, is_raw_source
 from relay.tables.read.matching import unambiguous_content_keys
 
 __all__ = [
-    "MOVE",
     "RUN_GAP",
     "DeduplicatedRows",
-    "are_moved",
     "indices_by_ticker",
     "interrupted_tickers",
     "without_overlaps",
 ]
 
-MOVE = 2 * 10**14
-"""By how much a taken number is lowered. As microseconds, this is six years, so no run of the same time is that low."""
 RUN_GAP = 2
 """Numbers that are this close belong to one attempt, which skips a single number where its times step back."""
 _AHEAD_NS = 2 * SECOND_NS
@@ -65,6 +61,7 @@ def without_overlaps(
     *,
     highest: Mapping[str, int],
     contested: Mapping[str, int],
+    met: Collection[str] = (),
 ) -> DeduplicatedRows:
     """Return a feed's rows without those that another run has. Rows that only continue their run cost no read.
 
@@ -72,6 +69,7 @@ def without_overlaps(
         read: returns the stored rows of some tickers.
         highest: the highest stored number of the tickers for which it is known.
         contested: by ticker, the time up to which other runs overlap its newest run, as earlier calls have returned it.
+        met: the tickers in which a run of numbers may mix two attempts.
     """
     if kind is BOOK or kind.no_feed or not len(rows):
         return DeduplicatedRows(rows, {})
@@ -87,7 +85,7 @@ def without_overlaps(
     old = _Side(stored, kind)
     new = _Side(offered, kind)
     for ticker, own in indices_by_ticker(offered).items():
-        runs = _TickerRuns(kind, old, stored_places.get(ticker, own[:0]), new, own)
+        runs = _TickerRuns(kind, old, stored_places.get(ticker, own[:0]), new, own, may_mix=ticker in met)
         is_kept[places[own]] = runs.resolve()
         is_misplaced[places[own]] = runs.misplaced()
         if contested_ns := runs.overlap_until_ns(highest.get(ticker, 0)):
@@ -115,11 +113,6 @@ def interrupted_tickers(
     is_next &= lasts - firsts + 1 == counts
     is_next &= totals["time_ns_min"].to_numpy() > np.array([contested.get(ticker, 0) for ticker in tickers], np.int64)
     return list(tickers[is_local(firsts) & ~is_next])
-
-
-def are_moved(numbers: Any, times_ns: Any) -> Any:
-    """Return which local numbers of a feed were lowered. Others lie behind the time only by the age of their run."""
-    return times_ns // 1_000 - numbers > MOVE * 0.9
 
 
 def _read_possible_duplicates(offered: pa.Table, kind: Kind, read: Callable[[list[str], Range], pa.Table]) -> pa.Table:
@@ -177,8 +170,9 @@ class _Side:
 class _TickerRuns:
     """One ticker's stored and offered rows, each number once, ascending. Stored rows always stay."""
 
-    def __init__(self, kind: Kind, stored: _Side, old: Any, offered: _Side, new: Any) -> None:
+    def __init__(self, kind: Kind, stored: _Side, old: Any, offered: _Side, new: Any, *, may_mix: bool) -> None:
         self._kind = kind
+        self._may_mix = may_mix
         self._sides = (stored, old), (offered, new)
         numbers, self._firsts, self._inverse = np.unique(
             self._combined_column(kind.storage.number), return_index=True, return_inverse=True
@@ -248,9 +242,8 @@ class _TickerRuns:
             self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
             if other.start > run.start:
                 is_covered = (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
-                if (self._offsets[theirs] < 0).all() or are_moved(self._numbers[run.start], times[0]):
-                    # An import may lack rows unnoticed, and a run around moved rows may mix two attempts. So only the
-                    # content shows which rows are copies.
+                if self._may_mix or (self._offsets[theirs] < 0).all():
+                    # An import or a mix of two attempts may lack rows unnoticed, so only the content shows copies.
                     is_covered &= self._is_undated[run]
                 is_in_other_run |= is_covered
                 if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:

@@ -21,10 +21,11 @@ from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX
-from relay.tables.read.matching import content_keys, unambiguous_content_keys
+from relay.tables.read.matching import content_keys
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.pending import TAKEN_FROM_PREFIX
-from relay.tables.store.rules.overlapping_runs import MOVE, RUN_GAP, are_moved, indices_by_ticker, interrupted_tickers
+from relay.tables.store.rules.met_copies import copy_mask, instant_groups
+from relay.tables.store.rules.overlapping_runs import RUN_GAP, indices_by_ticker, interrupted_tickers
 from relay.tables.store.table_version import TableVersion
 
 __all__ = ["FreedRows", "compared_columns", "with_feed_numbers", "with_untaken_numbers"]
@@ -32,6 +33,8 @@ __all__ = ["FreedRows", "compared_columns", "with_feed_numbers", "with_untaken_n
 _FILE = "imported_from"
 """``fetched_from`` does not tell who has numbered a row, because a feed also numbers the trades of its own pages."""
 _ID = "exchange_trade_id"
+_MOVE = 2 * 10**14
+"""By how much a taken number is lowered. As microseconds, this is six years, so no run of the same time is that low."""
 _REACH = 10**8
 """A run is followed up to the stored runs that are this many numbers above it."""
 _NEAR_NS = MINUTE_NS
@@ -44,11 +47,13 @@ class FreedRows(NamedTuple):
     Attributes:
         taken_from: see :class:`~relay.tables.store.pending.PendingWrite`.
         taken_until: by ticker, the number up to which the feed's next rows must be looked up too.
+        met: the tickers whose copies were left out, because a run of numbers may mix two attempts.
     """
 
     rows: pa.Table
     taken_from: dict[str, int | None]
     taken_until: dict[str, int]
+    met: set[str]
 
 
 def compared_columns(kind: Kind) -> Sequence[str]:
@@ -62,7 +67,7 @@ def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored
     Args:
         stored: the stored rows near the time of those rows that are not above their ticker's highest number.
     """
-    found = FreedRows(rows, {}, {})
+    found = FreedRows(rows, {}, {}, set())
     if not (tickers := interrupted_tickers(rows, kind.storage.number, table.highest, table.contested)):
         return found
     ours = _Keys.of(rows, kind)
@@ -82,26 +87,29 @@ def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored
             runs = feed.stored_runs_ahead()
             found.taken_from[ticker] = feed.next_taken_number(runs)
         is_taken = feed.taken(runs)
-        is_copy = feed.copies(is_taken)
+        is_copy = np.zeros(len(places), bool)
+        if feed.has_met(is_taken):
+            found.met.add(ticker)
+            is_copy = feed.copies(is_taken)
         is_kept[places] = ~is_copy
         if runs or is_taken.any() or is_copy.any():
             last = int(ours.numbers[places[is_taken | is_copy]].max(initial=0))
             found.taken_until[ticker] = max([last + RUN_GAP, *(run.last for run in runs)])
         moved = places[is_taken & ~is_copy]
         if len(moved):
-            numbers[moved] -= MOVE
+            numbers[moved] -= _MOVE
             # Two attempts may both have to move a number.
             lowered = _with_numbers(rows.take(moved), kind, numbers[moved])
             is_taken_too = _FeedRows(kind, snapshot, ticker, lowered, _Keys.of(lowered, kind), near).has_other_twin
-            numbers[moved[is_taken_too]] -= MOVE
+            numbers[moved[is_taken_too]] -= _MOVE
     return found._replace(rows=_with_numbers(rows, kind, numbers).filter(is_kept)) if found.taken_until else found
 
 
 def with_feed_numbers(rows: pa.Table, kind: Kind) -> pa.Table:
     """Return rows with the numbers that their feed has given them."""
     keys = _Keys.of(rows, kind)
-    moves = np.rint((keys.times // 1_000 - keys.numbers) / MOVE).astype(np.int64) * keys.is_moved
-    return _with_numbers(rows, kind, keys.numbers + moves * MOVE)
+    moves = np.rint((keys.times // 1_000 - keys.numbers) / _MOVE).astype(np.int64) * keys.is_moved
+    return _with_numbers(rows, kind, keys.numbers + moves * _MOVE)
 
 
 class _Keys(NamedTuple):
@@ -119,7 +127,8 @@ class _Keys(NamedTuple):
         numbers = rows[kind.storage.number].to_numpy()
         times = rows["time_ns"].to_numpy()
         is_imported = rows[_FILE].is_valid().to_numpy()
-        is_moved = ~is_imported & are_moved(numbers, times)
+        # Other numbers lie behind the time only by the age of their run.
+        is_moved = ~is_imported & (times // 1_000 - numbers > _MOVE * 0.9)
         ids = rows[_ID].cast(pa.string()).combine_chunks() if kind is TICK else None
         return cls(np.arange(len(rows)), numbers, times, is_imported, is_moved, ids)
 
@@ -142,7 +151,7 @@ class _FeedRows:
         self._near = near
         self._has_twin = np.isin(own.numbers, near.numbers)
         self._is_stored = self._stored_mask()
-        self._was_moved = _is_among(own.numbers - MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
+        self._was_moved = _is_among(own.numbers - _MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
         self.has_other_twin = self._other_twin_mask() & ~self._is_stored
         self._new_numbers = own.numbers[(self.has_other_twin | ~self._has_twin) & ~self._was_moved]
 
@@ -220,25 +229,25 @@ class _FeedRows:
             is_other = np.where(is_doubted, ~self._has_same_content(within, earlier), is_other)
         return is_other | np.append(near.is_imported, own.is_imported)[twins]
 
-    def copies(self, is_taken: Any) -> Any:
-        """Return which rows were delivered before, if numbers have met. The runs may then mix two attempts.
+    def has_met(self, is_taken: Any) -> bool:
+        """Return whether a run of consecutive numbers may mix the rows of two attempts."""
+        return bool(is_taken.any() or self._near.is_moved.any() or self._has_shifted_id() or self._steps_back())
 
-        Only rows whose content identifies them are compared: trades with an id, and states with a time or a sequence.
-        """
+    def copies(self, is_taken: Any) -> Any:
+        """Return which rows were delivered before, whatever their numbers."""
         own = self._own
-        is_copy = np.zeros(len(own.numbers), bool)
-        has_met = is_taken.any() or self._near.is_moved.any() or self._has_shifted_id()
-        if not has_met or self._kind is BOOK or not (self._kind.has_state or self._kind is TICK):
-            return is_copy
+        if self._kind is BOOK or not len(own.numbers):
+            return np.zeros(len(own.numbers), bool)
         within = Range(int(own.times.min()) - RECEIPT_LAG_NS, int(own.times.max()) + RECEIPT_LAG_NS)
-        stored = self._stored.read(self._ticker, within)
-        seen = set(unambiguous_content_keys(self._kind, stored).to_pylist())
-        keys = unambiguous_content_keys(self._kind, self._rows.take(own.places)).to_pylist()
-        # Of two copies, the one that need not move is kept.
-        for index in np.argsort(is_taken, kind="stable").tolist():
-            is_copy[index] = keys[index] is not None and keys[index] in seen
-            seen.add(keys[index])
-        return is_copy if own.ids is None else is_copy & np.asarray(own.ids.is_valid())
+        offered = _with_numbers(self._rows.take(own.places), self._kind, own.numbers - is_taken * _MOVE)
+        return copy_mask(self._kind, self._stored.read(self._ticker, within), offered)
+
+    def _steps_back(self) -> bool:
+        """Return whether the time steps back within a run, as it does where one attempt's numbers touch another's."""
+        numbers = np.append(self._near.numbers, self._own.numbers[~self._has_twin])
+        times = np.append(self._near.times, self._own.times[~self._has_twin])
+        order = np.argsort(numbers, kind="stable")
+        return bool(((np.diff(numbers[order]) <= RUN_GAP) & (np.diff(times[order]) < 0)).any())
 
     def _has_shifted_id(self) -> bool:
         """Return whether a trade is stored under a close number, as when two attempts begin in one millisecond."""
@@ -258,7 +267,7 @@ class _FeedRows:
         """Return which rows lie just before or after those of their attempt whose numbers another run has."""
         own = self._own
         near = self._near
-        moved = _times_by_number(near.numbers[near.is_moved] + MOVE, near.times[near.is_moved])
+        moved = _times_by_number(near.numbers[near.is_moved] + _MOVE, near.times[near.is_moved])
         moved |= _times_by_number(own.numbers[is_taken], own.times[is_taken])
         others = _times_by_number(own.numbers[~is_taken], own.times[~is_taken])
         others |= _times_by_number(near.numbers, near.times)
@@ -275,11 +284,7 @@ class _FeedRows:
 
     def _shares_instant(self, is_taken: Any) -> Any:
         """Return which rows have the timestamp of a taken row of their run. They move too, which keeps their order."""
-        own = self._own
-        order = np.lexsort((own.numbers, own.times))
-        is_first = (np.diff(own.times[order], prepend=0) != 0) | (np.diff(own.numbers[order], prepend=0) > 1)
-        instants = np.empty(len(order), int)
-        instants[order] = np.cumsum(is_first)
+        instants = instant_groups(self._own.numbers, self._own.times)
         return np.isin(instants, instants[is_taken])
 
 

@@ -225,3 +225,12 @@ def test_a_standby_with_another_clock_repeats_no_quote(ours):
     assert sink(ours, QUOTE, numbered_from(QUOTE, repeated, first + 150)) == []
     assert stored_amounts(ours) == list(range(1, 301))
     assert ours.missing() == {}
+
+
+def test_alike_trades_without_ids_are_all_kept_where_the_numbers_meet(ours, theirs):
+    theirs.store(TICK, local_trades([range(20)], has_ids=False))
+    ours.fill(theirs.data)
+    recorded = numbered_from(TICK, local_trades([range(100)], has_ids=False), numbers(ours, TICK)[0] - 100)
+    # Two alike trades share each timestamp, and the cuts lie between such trades.
+    sink(ours, TICK, recorded, [111, 121, 161])
+    assert [row["time_ns"] for row in ours.rows(TICK, BYBIT)] == recorded["time_ns"].to_pylist()

@@ -1,0 +1,64 @@
+"""Finds a feed's copies of other rows by content alone, where the numbers of two attempts have met (decision 0020).
+
+A run of consecutive numbers may then mix both attempts, so comparing runs with each other would miss some copies.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import TICK
+from relay.tables.read.matching import unambiguous_content_keys
+
+__all__ = ["copy_mask", "instant_groups"]
+
+_DISORDER_ROWS = 8
+"""How far apart one attempt may number two rows of a timestamp, if the exchange has sent others between them."""
+
+
+def copy_mask(kind: Kind, stored: pa.Table, offered: pa.Table) -> Any:
+    """Return which of a ticker's offered rows are copies.
+
+    Of two offered ones, that with the higher number is kept, as the rule for overlapping runs does.
+    """
+    keys = _identities(kind, pa.concat_tables([stored, offered]))
+    seen = set(keys[: len(stored)])
+    is_copy = np.zeros(len(offered), bool)
+    for index in np.argsort(-offered[kind.storage.number].to_numpy(), kind="stable").tolist():
+        key = keys[len(stored) + index]
+        is_copy[index] = key is not None and key in seen
+        seen.add(key)
+    return is_copy
+
+
+def instant_groups(numbers: Any, times: Any, *, gap: int = 1) -> Any:
+    """Return a label for each row, which rows share if they have one timestamp, and numbers at most ``gap`` apart."""
+    order = np.lexsort((numbers, times))
+    is_first = (np.diff(times[order], prepend=0) != 0) | (np.diff(numbers[order], prepend=0) > gap)
+    groups = np.empty(len(order), int)
+    groups[order] = np.cumsum(is_first)
+    return groups
+
+
+def _identities(kind: Kind, rows: pa.Table) -> list[str | None]:
+    """Return a text for each row's message, or None if it cannot be recognized.
+
+    Liquidations and trades without an id can be alike. Such rows are counted within their attempt's timestamp.
+    """
+    keys: list[str | None] = unambiguous_content_keys(kind, rows).to_pylist()
+    if kind.has_state:
+        return keys
+    may_be_alike = rows["exchange_trade_id"].is_null().to_numpy() if kind is TICK else np.ones(len(rows), bool)
+    numbers = rows[kind.storage.number].to_numpy()
+    groups = instant_groups(numbers, rows["time_ns"].to_numpy(), gap=_DISORDER_ROWS)
+    ranks = defaultdict[tuple[int, str], dict[int, int]](dict)
+    for index in np.flatnonzero(may_be_alike)[np.argsort(numbers[may_be_alike])].tolist():
+        if (key := keys[index]) is not None:
+            alike = ranks[groups[index], key]
+            keys[index] = f"{key} {alike.setdefault(numbers[index], len(alike))}"
+    return keys
