@@ -17,7 +17,7 @@ from relay.tables.read.matching import unambiguous_content_keys
 
 __all__ = ["copy_mask", "instant_groups"]
 
-_DISORDER_ROWS = 8
+_DISORDER_ROWS = 100
 """How far apart one attempt may number two rows of a timestamp, if the exchange has sent others between them."""
 
 
@@ -33,6 +33,12 @@ def copy_mask(kind: Kind, stored: pa.Table, offered: pa.Table) -> Any:
         key = keys[len(stored) + index]
         is_copy[index] = key is not None and key in seen
         seen.add(key)
+    if kind.has_state:
+        # A subscription may begin with the last state of the one before, which is no copy. Only a run's first number is
+        # as high as its time of receipt in microseconds.
+        numbers = offered[kind.storage.number].to_numpy()
+        is_first = ~np.isin(numbers - 1, np.append(stored[kind.storage.number].to_numpy(), numbers))
+        is_copy &= ~(is_first & (numbers >= offered["received_ns"].fill_null(0).to_numpy() // 1_000))
     return is_copy
 
 
@@ -46,18 +52,15 @@ def instant_groups(numbers: Any, times: Any, *, gap: int = 1) -> Any:
 
 
 def _identities(kind: Kind, rows: pa.Table) -> list[str | None]:
-    """Return a text for each row's message, or None if it cannot be recognized.
-
-    Liquidations and trades without an id can be alike. Such rows are counted within their attempt's timestamp.
-    """
+    """Return a text for each row's message, or None if none identifies it. An attempt's alike rows are counted."""
     keys: list[str | None] = unambiguous_content_keys(kind, rows).to_pylist()
-    if kind.has_state:
-        return keys
-    may_be_alike = rows["exchange_trade_id"].is_null().to_numpy() if kind is TICK else np.ones(len(rows), bool)
     numbers = rows[kind.storage.number].to_numpy()
-    groups = instant_groups(numbers, rows["time_ns"].to_numpy(), gap=_DISORDER_ROWS)
+    groups = instant_groups(numbers, rows["time_ns"].to_numpy(), gap=1 if kind.has_state else _DISORDER_ROWS)
+    if kind is TICK:
+        # Few exchanges give alike trades one id. Those come in one frame, and so have one time of receipt.
+        groups = np.where(rows["exchange_trade_id"].is_valid(), rows["received_ns"].fill_null(0), groups)
     ranks = defaultdict[tuple[int, str], dict[int, int]](dict)
-    for index in np.flatnonzero(may_be_alike)[np.argsort(numbers[may_be_alike])].tolist():
+    for index in np.argsort(numbers).tolist():
         if (key := keys[index]) is not None:
             alike = ranks[groups[index], key]
             keys[index] = f"{key} {alike.setdefault(numbers[index], len(alike))}"

@@ -254,7 +254,7 @@ class _FeedRows:
         if self._own.ids is None or self._near.ids is None or not len(self._near.ids):
             return False
         places = np.asarray(pc.index_in(self._own.ids, self._near.ids, skip_nulls=True).fill_null(-1))
-        shifts = abs(self._near.numbers[places] - self._own.numbers)[places >= 0]
+        shifts = abs(self._near.numbers[places] - self._own.numbers)[(places >= 0) & ~self._is_stored]
         return bool(((shifts > 0) & (shifts < 1_000)).any())
 
     def _has_same_content(self, within: Range, earlier: Any) -> Any:

@@ -186,7 +186,8 @@ def test_trades_of_two_attempts_are_told_apart_by_their_ids(ours):
     trades = local_trades([range(100)])
     first = START_NS // 1_000
     sink(ours, TICK, numbered_from(TICK, trades[:100], first + 4))
-    sink(ours, TICK, numbered_from(TICK, trades, first))
+    later = with_column(trades, "received_ns", trades["received_ns"].to_numpy() + MS)
+    sink(ours, TICK, numbered_from(TICK, later, first))
     assert [row["exchange_trade_id"] for row in ours.rows(TICK, BYBIT)] == trades["exchange_trade_id"].to_pylist()
 
 
@@ -195,6 +196,7 @@ def test_trades_of_two_attempts_are_told_apart_by_their_ids(ours):
 def test_two_attempts_that_begin_in_one_millisecond_store_each_trade_once(ours, is_first_lasting, cut):
     trades = local_trades([range(20)])
     first, second = (numbered_from(TICK, trades[start:], START_NS // 1_000) for start in (0, 2))
+    second = with_column(second, "received_ns", second["received_ns"].to_numpy() + MS)
     lasting, ending = (first, second[:18]) if is_first_lasting else (second, first[:20])
     sink(ours, TICK, first[:4])
     sink(ours, TICK, ending)
@@ -216,6 +218,14 @@ def test_rows_that_arrive_after_the_rest_of_their_run_keep_their_numbers(ours):
     for part in (trades[:5], trades[10:], trades[5:10]):
         sink(ours, TICK, part)
     assert sorted(numbers(ours, TICK)) == trades["trade_number"].to_pylist()
+
+
+def test_a_subscription_keeps_its_repeated_first_quote_after_a_step_of_the_clock(ours):
+    before = received_quotes([range(300)], 3_000 * MS)
+    after = numbered_from(QUOTE, received_quotes([range(300, 600)], 1_000 * MS), before["number"][-1].as_py() + 2)
+    repeated = received_quotes([range(599, 700)], 4_000 * MS)
+    sink(ours, QUOTE, pa.concat_tables([before, after, repeated]), [600], restarts=[600])
+    assert stored_amounts(ours).count(600) == 2
 
 
 def test_a_standby_with_another_clock_repeats_no_quote(ours):
