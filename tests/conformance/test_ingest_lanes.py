@@ -266,6 +266,10 @@ def test_a_book_is_published_alike_when_a_late_connection_is_replaced():
     test_every_combination_publishes_and_logs_the_same("coinbase book", 1373923014)
 
 
+def test_quotes_are_published_alike_when_an_old_state_is_sent_again_after_a_newer_one():
+    test_every_combination_publishes_and_logs_the_same("okx quotes", 594128384)
+
+
 @pytest.mark.parametrize("seed", seeds(1, new=19))
 @pytest.mark.parametrize("name", [name for name in FEEDS if name not in ALIKE])
 def test_a_steady_lane_publishes_and_logs_what_the_engine_would(name, seed):

@@ -75,6 +75,9 @@ class Latest:
 
     def take_new(self, message: Any) -> Sequence[Any]:
         """Accept a message that no other connection has delivered, unless it equals the last one."""
+        if message.timestamp == self._stood_ns:
+            # It is no other connection's duplicate, and would replace a newer state.
+            self._stood_ns = None
         if ordered := self.take(message):
             return ordered
         if (content := _deduplication_key(message)) == self._last:
