@@ -270,6 +270,10 @@ def test_quotes_are_published_alike_when_an_old_state_is_sent_again_after_a_newe
     test_every_combination_publishes_and_logs_the_same("okx quotes", 594128384)
 
 
+def test_a_negative_counted_trade_id_is_refused_with_and_without_lanes():
+    test_every_combination_publishes_and_logs_the_same("gate contracts", 909660547)
+
+
 @pytest.mark.parametrize("seed", seeds(1, new=19))
 @pytest.mark.parametrize("name", [name for name in FEEDS if name not in ALIKE])
 def test_a_steady_lane_publishes_and_logs_what_the_engine_would(name, seed):

@@ -18,6 +18,7 @@ from ingestors.engine.values import EXACT
 from ingestors.exchanges.numbers import number
 from ingestors.exchanges.trade_parsing import SequenceNumber, ticks_ns
 from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN, format_ns, parse_iso_ns
 
 __all__ = [
@@ -236,6 +237,13 @@ def _milliseconds(time_ns: int) -> int:
     return time_ns // MILLISECOND_NS
 
 
+def _read_counted_id(trade_id: str | int) -> tuple[str, int, int]:
+    count = int(trade_id)
+    if not 0 <= count <= INT64_MAX:
+        raise ValueError(f"expected a trade id from 0 to 2^63 - 1, got {str(trade_id)[:30]}")
+    return str(trade_id), count, count - 1
+
+
 def _read_signed_amount(amount: object) -> tuple[str, bool]:
     text = str(amount)
     return text.removeprefix("-"), not text.startswith("-")
@@ -265,9 +273,7 @@ TRADE_NUMBER = _plain_field("trade_number", json_type=int)
 TRADE_ID = _plain_field("trade_id", str, json_type=str | int)
 """Any other trade id."""
 COUNTED_TRADE_ID = _ruled(
-    MessageField(
-        "trade_id sequence previous", lambda one: (str(one), int(one), int(one) - 1), lambda one, *_: one, str | int
-    ),
+    MessageField("trade_id sequence previous", _read_counted_id, lambda one, *_: one, str | int),
     "counted_trade_id",
 )
 """A ``TRADE_ID`` that counts up by one in a market that has local numbers, so that it shows skipped trades."""
