@@ -16,7 +16,6 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.model.books.cuts import checkpoint_at_cut
-from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 from relay.model.ranges import Range, describe, intersect
@@ -25,6 +24,7 @@ from relay.tables.store.batches import FileRunBatch
 from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, overlap_error
 from relay.tables.store.pending import ADDED, REPLACED, UNCHANGED, MatchedRows, PendingWrite
 from relay.tables.store.rules.contradictions import unexpected_rows_error
+from relay.tables.store.rules.edge_copies import edge_copy_mask
 
 __all__ = ["match_runs"]
 
@@ -44,7 +44,7 @@ def match_runs(batch: FileRunBatch, *, replace: bool) -> MatchedRows:
     nothing = next(iter(parts.values()))[:0]
     found = [
         _ExtentComparison(
-            batch.kind, extent, pa.concat_tables([nothing, *(parts[at] for at in extent.sources if at in parts)])
+            batch, extent, pa.concat_tables([nothing, *(parts[at] for at in extent.sources if at in parts)])
         )
         for extent in extents
     ]
@@ -137,8 +137,9 @@ class _ExtentComparison:
         held: how many stored rows are in the extent.
     """
 
-    def __init__(self, kind: Kind, extent: Extent, rows: pa.Table) -> None:
-        self._kind = kind
+    def __init__(self, batch: FileRunBatch, extent: Extent, rows: pa.Table) -> None:
+        self._kind = batch.kind
+        self._batch = batch
         self._ticker = ""
         self._has_neighbors = False
         self.extent = extent
@@ -149,8 +150,10 @@ class _ExtentComparison:
     def holds(self, page: pa.Table) -> Any:
         """Return a mask of the stored rows in the extent, except an adjacent file's rows at a shared timestamp."""
         is_held = self.extent.holds(page)
-        if self.extent.has_receipts or self.extent.is_of_books:
+        if self.extent.is_of_books:
             return is_held
+        if self.extent.has_receipts:
+            return is_held | edge_copy_mask(self._batch, self.extent, self.rows, page)
         is_beyond = self.extent.boundary_run_mask(page)
         if is_beyond.any():
             is_beyond[is_beyond] = ~self._duplicate_mask(page.filter(is_beyond))

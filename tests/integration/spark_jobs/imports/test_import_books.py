@@ -260,6 +260,27 @@ def test_days_whose_exchange_times_overlap_at_midnight_leave_each_other_alone(la
     assert kind is QUOTE or lake.bids(8, 9, 18) == [[1], [3], [4]]
 
 
+@pytest.mark.parametrize("lag", [-0.007, 0.007])
+@pytest.mark.parametrize("seconds", [(2, 3, 4), (3,)])
+def test_a_replacement_doubles_no_edge_that_was_received_at_another_time(lake, seconds, lag):
+    everything = (1, 2, 3, 4, 5)
+    recorded = [(second, second + 0.08, f"99,9,8,{second}") for second in everything]
+    lake.load(timed_file(lake, "recorded", QUOTES, recorded), "--ticker", BTC)
+    parsed = [(second, second + 0.08 + lag, f"99,9,8,{second}") for second in seconds]
+    path = timed_file(lake, "parsed", QUOTES, parsed)
+    assert lake.load(path, "--ticker", BTC)["series"][0]["outcome"] == "equal"
+    assert lake.load(path, "--ticker", BTC, "--replace")["series"][0]["outcome"] == "replaced"
+    assert sorted(lake.rows(QUOTE, BTC)["bid_amount"].to_pylist()) == list(everything)
+
+
+@pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+def test_a_file_that_begins_with_the_last_quote_of_the_one_before_leaves_it_alone(lake, order):
+    days = [[(0, 0.1, "99,9,8,1"), (8, 8.1, "99,9,8,2")], [(8, 9.1, "99,9,8,2"), (18, 18.1, "99,9,8,3")]]
+    paths = [timed_file(lake, at, QUOTES, rows) for at, rows in enumerate(days)]
+    outcomes = [lake.load(paths[at], "--ticker", BTC, "--replace")["series"][0]["outcome"] for at in order * 2]
+    assert outcomes == ["new", "new", "equal", "equal"]
+
+
 def test_quotes_of_overlapping_files_are_not_doubled(lake):
     quotes = QUOTES, ["1,9,8,1", "1,9,8,2", "1,9,8,3"]
     first, second = day_file(lake, "a", 0, *quotes), day_file(lake, "b", 2, *quotes)
