@@ -56,6 +56,8 @@ def _identities(kind: Kind, rows: pa.Table) -> list[str | None]:
     keys: list[str | None] = unambiguous_content_keys(kind, rows).to_pylist()
     numbers = rows[kind.storage.number].to_numpy()
     groups = instant_groups(numbers, rows["time_ns"].to_numpy(), gap=1 if kind.has_state else _DISORDER_ROWS)
+    if not kind.has_state:
+        groups = _split_by_attempt(groups, numbers, rows["received_ns"].fill_null(0).to_numpy())
     if kind is TICK:
         # Few exchanges give alike trades one id. Those come in one frame, and so have one time of receipt.
         groups = np.where(rows["exchange_trade_id"].is_valid(), rows["received_ns"].fill_null(0), groups)
@@ -65,3 +67,19 @@ def _identities(kind: Kind, rows: pa.Table) -> list[str | None]:
             alike = ranks[groups[index], key]
             keys[index] = f"{key} {alike.setdefault(numbers[index], len(alike))}"
     return keys
+
+
+def _split_by_attempt(groups: Any, numbers: Any, received_ns: Any) -> Any:
+    """Return finer labels for groups of rows, if their times of receipt show that they are of two attempts.
+
+    One attempt numbers its rows in the order in which it receives them. So two rows are taken for one attempt's if they
+    were received together, or if all numbers between them were received between them.
+    """
+    order = np.argsort(numbers, kind="stable")
+    steps_back = np.diff(received_ns[order], prepend=0) < 0
+    if not steps_back.any():
+        return groups
+    stretches = np.empty(len(order), int)
+    stretches[order] = np.cumsum(steps_back | (np.diff(numbers[order], prepend=0) > 1))
+    _, firsts, frames = np.unique(np.stack([groups, received_ns]), axis=1, return_index=True, return_inverse=True)
+    return groups * (len(order) + 1) + stretches[firsts][frames]

@@ -62,7 +62,7 @@ def schedule(kind, rows, random):
 
 @pytest.mark.parametrize(("kind", "has_ids"), [(TICK, True), (TICK, False), (QUOTE, False), (LIQUIDATION, False)])
 @pytest.mark.parametrize("seed", seeds(0, new=5))
-def test_no_message_is_lost_and_none_with_an_identity_is_doubled(tmp_path, seed, kind, has_ids):
+def test_no_message_is_lost_or_doubled(tmp_path, seed, kind, has_ids):
     random = Random(seed)
     tickers = [f"C{index}/USDT:USDT.BYBIT" for index in range(MARKETS)]
     plans = [schedule(kind, messages(kind, ticker, random, has_ids=has_ids), random) for ticker in tickers]
@@ -81,15 +81,15 @@ def test_no_message_is_lost_and_none_with_an_identity_is_doubled(tmp_path, seed,
     counts = Counter(zip(stored["ticker"].to_pylist(), map(int, stored[amount_column(kind)].to_pylist()), strict=True))
     expected = Counter((ticker, amount) for ticker in tickers for amount in range(1, MESSAGES + 1))
     assert expected - counts == {}
-    # With so small a shift, the copy of a row without an id could be a second, alike row.
-    if has_ids or kind is QUOTE:
-        assert counts - expected == {}
+    assert counts - expected == {}
 
 
-def test_one_attempts_alike_liquidations_are_kept_although_their_times_step_back(tmp_path):
+@pytest.mark.parametrize("frames", [(0, 0, 0, 1, 1, 1), (0, 1, 2, 3, 4, 5)])
+def test_one_attempts_alike_liquidations_are_kept_although_their_times_step_back(tmp_path, frames):
     ticker = "BTC/USDT:USDT.BYBIT"
     times = [FIRST_DAY_NS + step * MS for step in (5, 3, 5, 9, 7, 9)]
     rows = with_column(feed_rows(LIQUIDATION.name, [ticker], times, FIRST_DAY_NS // 1_000), "amount", [Decimal(1)] * 6)
+    rows = with_column(rows, "received_ns", [FIRST_DAY_NS + (20 + frame) * MS for frame in frames])
     writer = open_writable_tables(lake_in(tmp_path))
     name = LIQUIDATION.storage.table
     for part in (rows[:4], rows[4:]):
