@@ -11,6 +11,7 @@ import pytest
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.contracts import include_contracts
+from ingestors.exchanges.declared.fields import COUNTED_TRADE_ID
 from ingestors.exchanges.declared.forms import forms_of
 from ingestors.exchanges.declared.protocol import DeclaredProtocol
 from ingestors.exchanges.kucoin.rest import KucoinContractsAdapter
@@ -412,3 +413,10 @@ def test_a_candle_of_a_kucoin_contract_keeps_its_quote_volume_if_it_has_one(volu
     include_contracts(client, KucoinContractsAdapter.contracts)
     candle = [1_700_000_040_000, 2, 4, 1, 3, *volumes]
     assert client.parse_ohlcv(candle, {"contract": True}) == candle
+
+
+@pytest.mark.parametrize("trade_id", [-1, 2**63, str(2**63)])
+def test_a_counted_trade_id_must_fit_a_sequence_number(trade_id):
+    assert COUNTED_TRADE_ID.read(2**63 - 1) == (str(2**63 - 1), 2**63 - 1, 2**63 - 2)
+    with pytest.raises(ValueError, match="expected a trade id from 0 to 2"):
+        COUNTED_TRADE_ID.read(trade_id)
