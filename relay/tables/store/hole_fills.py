@@ -58,10 +58,21 @@ class RunNumberAllocator:
         if is_newest:
             earlier += self._runs_at(first_ns)
         lowest = max((run.last for run in earlier), default=None)
-        first = self._find_free_start_number(first_ns, last_ns, len(rows), wanted, lowest)
+        first = next(self._free_start_numbers(first_ns, last_ns, len(rows), wanted, lowest))
         self._assigned_runs.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
         at = rows.schema.get_field_index(self._column)
         return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
+
+    def first_between(self, time_ns: int, count: int, above: int | None, below: int | None) -> int | None:
+        """Take numbers between two others for rows of one timestamp. Return the first, or None if there is no room."""
+        if above is not None and below is not None and below - above <= count:
+            return None
+        for first in self._free_start_numbers(time_ns, time_ns, count, time_ns // 1_000, above):
+            if below is None or first + count < below:
+                # Inserted first, because :meth:`numbered` continues the last run.
+                self._assigned_runs.insert(0, Run(first, first + count - 1, time_ns, time_ns))
+                return first
+        return None
 
     def has_rows_at(self, time_ns: int) -> bool:
         """Return whether a stored row has a timestamp."""
@@ -71,7 +82,9 @@ class RunNumberAllocator:
         runs, _ = self._stored.runs(self._ticker, Range(time_ns, time_ns + 1))
         return runs
 
-    def _find_free_start_number(self, first_ns: int, last_ns: int, count: int, wanted: int, lowest: int | None) -> int:
+    def _free_start_numbers(
+        self, first_ns: int, last_ns: int, count: int, wanted: int, lowest: int | None
+    ) -> Iterator[int]:
         near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
         inside, _ = self._stored.runs(self._ticker, near)
         outside = find_consecutive_runs(self._stored.neighbors(self._ticker, near), self._column)
@@ -92,7 +105,7 @@ class RunNumberAllocator:
         if lowest is not None:
             choices = [one for one in choices if one > lowest]
         choices.sort(key=lambda one: abs(one - wanted))
-        return next(one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
+        return (one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
 
 
 def with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:

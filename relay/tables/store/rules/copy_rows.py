@@ -30,6 +30,7 @@ from relay.tables.read.exchange_clock import is_undated
 from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import RunNumberAllocator, with_free_numbers
+from relay.tables.store.instant_order import numbers_in_source_order
 from relay.tables.store.pending import IncompatibleRowsError
 from relay.tables.store.rules.hole_edges import aligned_at_edges
 from relay.tables.store.rules.id_restarts import neighbor_trades
@@ -102,7 +103,11 @@ class RowFill:
             offered = self._with_unused_numbers(offered, stored, is_taken, holes)
         self._compare_with_refuted_time(times[is_taken], stored)
         self._count_disagreements(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
-        return self._renumber_taken_rows(offered, holes, is_taken)
+        numbers, order = self._new_numbers(offered, holes, is_taken)
+        if self._kind is TICK:
+            is_new = is_taken & (holes >= 0) & ~has_exchange_ids(numbers)
+            numbers = numbers_in_source_order(times, numbers, is_new, stored, matches.stored_index, self._free)
+        return _with_column(offered, self._number, pa.array(numbers)).take(order)
 
     def _compare_with_refuted_time(self, taken_ns: Any, stored: pa.Table) -> None:
         """Count a refuted range as mended once it gets a row that the recording lacked, unless its times may be wrong.
@@ -159,16 +164,22 @@ class RowFill:
                 self._batch.on_disagreement(len(some), int(some.min()), what)
         self._agreed += int((matches.is_stored & ~matches.differs).sum())
 
-    def _renumber_taken_rows(self, offered: pa.Table, holes: Any, is_taken: Any) -> pa.Table:
-        """Return the taken rows with new local numbers: one run for each run of the source in each hole."""
-        numbers = offered[self._number].to_numpy()
+    def _new_numbers(self, offered: pa.Table, holes: Any, is_taken: Any) -> tuple[Any, Any]:
+        """Give the taken rows new local numbers: one run for each run of the source in each hole.
+
+        Returns:
+            The numbers of all offered rows, and the indexes of the taken ones.
+        """
+        numbers = offered[self._number].to_numpy().copy()
         order = np.argsort(numbers, kind="stable")
         is_break = (np.diff(numbers[order], prepend=0) != 1) | (np.diff(holes[order], prepend=-2) != 0)
         is_own = is_taken & (is_local(numbers) if self._kind is TICK else numbers >= 0)
         runs = np.cumsum(is_break)[is_own[order]]
         parts = np.split(order[is_own[order]], np.flatnonzero(np.diff(runs)) + 1)
-        renumbered = [self._free.numbered(offered.take(part)) for part in parts if len(part)]
-        return pa.concat_tables([offered.filter(is_taken & ~is_own), *renumbered])
+        keys = offered.select([self._number, "time_ns"])
+        for part in filter(len, parts):
+            numbers[part] = self._free.numbered(keys.take(part))[self._number].to_numpy()
+        return numbers, np.concatenate([np.flatnonzero(is_taken & ~is_own), *parts])
 
     def _in_stored_numbering(self, trades: pa.Table) -> pa.Table:
         """Return a source's trades with numbers of the kind that the tables give this market."""

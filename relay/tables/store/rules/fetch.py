@@ -21,6 +21,7 @@ from relay.model.ranges import Range, common, subtract_all, union
 from relay.model.sources import API, FEED
 from relay.protocol.past_rows import is_from_feed
 from relay.tables.read.matching import (
+    Matches,
     is_well_inside,
     match_rows,
     possible_duplicate_mask,
@@ -31,6 +32,7 @@ from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import deletions, is_being_deleted
 from relay.tables.store.batches import FetchBatch, UncommittedFetches
 from relay.tables.store.hole_fills import RunNumberAllocator, book_holes, book_runs_for_holes
+from relay.tables.store.instant_order import numbers_in_source_order
 from relay.tables.store.pending import IncompatibleRowsError, MatchedRows, PendingWrite
 from relay.tables.store.rules.feed import deduplicate_fetched
 from relay.tables.store.rules.id_restarts import renumber_to_stored_series
@@ -244,8 +246,20 @@ def _lacking_trades(
             is_inside = range_indices([within], near["time_ns"]) >= 0
         if (~matches.is_offered & is_inside).any():
             raise IncompatibleRowsError(_OTHER_IDS)
-        new = own.filter(~matches.is_stored)
-        if len(new):
-            runs.append(numbers.numbered(new, is_below_time=is_beside_feed))
+        if not matches.is_stored.all():
+            runs.append(_numbered_run(own, near, matches, numbers, is_beside_feed=is_beside_feed))
     uncommitted.trades += runs
     return pa.concat_tables([rows[:0], *runs])
+
+
+def _numbered_run(
+    trades: pa.Table, stored: pa.Table, matches: Matches, free: RunNumberAllocator, *, is_beside_feed: bool
+) -> pa.Table:
+    """Return the trades that are not stored, with local numbers."""
+    is_new = ~matches.is_stored
+    run = free.numbered(trades.filter(is_new), is_below_time=is_beside_feed)
+    numbers = np.zeros(len(trades), np.int64)
+    numbers[is_new] = run["trade_number"].to_numpy()
+    numbers = numbers_in_source_order(trades["time_ns"].to_numpy(), numbers, is_new, stored, matches.stored_index, free)
+    at = run.schema.get_field_index("trade_number")
+    return run.set_column(at, run.schema.field(at), pa.array(numbers[is_new]))
