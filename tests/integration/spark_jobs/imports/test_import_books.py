@@ -7,6 +7,7 @@ from contextlib import closing
 from decimal import Decimal
 from types import SimpleNamespace
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import tomlkit
@@ -14,11 +15,12 @@ from click.testing import CliRunner
 
 from relay.errors import SettingsError
 from relay.model.books.updates import update_pages
-from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.kinds.registry import BOOK, LIQUIDATION, QUOTE, TICK
 from relay.model.ranges import Range, intersect
 from relay.model.times import format_ns
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.bulk import BulkWriter
 from relay.tables.upkeep.deletion import TableDeleter
 from relay_client.common.files import write_batches
 from relay_client.export.tardis import tardis_batches
@@ -27,6 +29,7 @@ from spark_jobs.imports.cli import command
 from spark_jobs.upkeep.deletion.cli import command as delete_command
 from tests.support.feeds.books import expected_books, levels_of, stored_books
 from tests.support.stored.empty_tables import copied_tables
+from tests.support.stored.feed_rows import feed_rows
 from tests.support.stored.lake import lake_in
 
 BTC, T0_US, ALWAYS = "BTC/USDT.BINANCE", 1_750_003_190_000_000, Range(0, 2**62)
@@ -271,6 +274,19 @@ def test_a_replacement_doubles_no_edge_that_was_received_at_another_time(lake, s
     assert lake.load(path, "--ticker", BTC)["series"][0]["outcome"] == "equal"
     assert lake.load(path, "--ticker", BTC, "--replace")["series"][0]["outcome"] == "replaced"
     assert sorted(lake.rows(QUOTE, BTC)["bid_amount"].to_pylist()) == list(everything)
+
+
+def test_a_replacement_does_not_double_the_only_recorded_liquidation(lake):
+    recorded = feed_rows(LIQUIDATION.name, [PERPETUAL], [(T0_US + 10**6) * 1_000], T0_US)
+    [row] = recorded.to_pylist()
+    recorded = pa.Table.from_pylist([row | {"position_side": "long", "is_sample": True}], recorded.schema)
+    writer = BulkWriter(lake.settings)
+    view = writer.view(LIQUIDATION.storage.table, PERPETUAL)
+    writer.commit(view, view.write(recorded))
+    path = timed_file(lake, "liquidations", "id,side,price,amount", [(1, 1.1, ",sell,1,1"), (30, 30.1, ",sell,1,2")])
+    path.write_text(path.read_text().replace("binance,", "binance-futures,"))
+    lake.load(path, "--ticker", PERPETUAL, "--kind", LIQUIDATION.name, "--replace")
+    assert sorted(lake.rows(LIQUIDATION, PERPETUAL)["amount"].to_pylist()) == [1, 2]
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
