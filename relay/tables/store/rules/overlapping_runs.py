@@ -239,7 +239,9 @@ class _TickerRuns:
                 continue
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
-            self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
+            # Where attempts have met, ``met_copies`` has counted the alike events, and those that remain are new.
+            if self._kind.has_state or not self._may_mix:
+                self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
             if other.start > run.start:
                 is_covered = (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
                 if self._may_mix or (self._offsets[theirs] < 0).all():

@@ -24,7 +24,7 @@ from relay.model.times import TIME_NS_MAX
 from relay.tables.read.matching import content_keys
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.pending import TAKEN_FROM_PREFIX
-from relay.tables.store.rules.met_copies import copy_mask, instant_groups
+from relay.tables.store.rules.met_copies import MOVE, copy_mask, instant_groups
 from relay.tables.store.rules.overlapping_runs import RUN_GAP, indices_by_ticker, interrupted_tickers
 from relay.tables.store.table_version import TableVersion
 
@@ -33,8 +33,6 @@ __all__ = ["FreedRows", "compared_columns", "with_feed_numbers", "with_untaken_n
 _FILE = "imported_from"
 """``fetched_from`` does not tell who has numbered a row, because a feed also numbers the trades of its own pages."""
 _ID = "exchange_trade_id"
-_MOVE = 2 * 10**14
-"""By how much a taken number is lowered. As microseconds, this is six years, so no run of the same time is that low."""
 _REACH = 10**8
 """A run is followed up to the stored runs that are this many numbers above it."""
 _NEAR_NS = MINUTE_NS
@@ -97,19 +95,19 @@ def with_untaken_numbers(rows: pa.Table, kind: Kind, table: TableVersion, stored
             found.taken_until[ticker] = max([last + RUN_GAP, *(run.last for run in runs)])
         moved = places[is_taken & ~is_copy]
         if len(moved):
-            numbers[moved] -= _MOVE
+            numbers[moved] -= MOVE
             # Two attempts may both have to move a number.
             lowered = _with_numbers(rows.take(moved), kind, numbers[moved])
             is_taken_too = _FeedRows(kind, snapshot, ticker, lowered, _Keys.of(lowered, kind), near).has_other_twin
-            numbers[moved[is_taken_too]] -= _MOVE
+            numbers[moved[is_taken_too]] -= MOVE
     return found._replace(rows=_with_numbers(rows, kind, numbers).filter(is_kept)) if found.taken_until else found
 
 
 def with_feed_numbers(rows: pa.Table, kind: Kind) -> pa.Table:
     """Return rows with the numbers that their feed has given them."""
     keys = _Keys.of(rows, kind)
-    moves = np.rint((keys.times // 1_000 - keys.numbers) / _MOVE).astype(np.int64) * keys.is_moved
-    return _with_numbers(rows, kind, keys.numbers + moves * _MOVE)
+    moves = np.rint((keys.times // 1_000 - keys.numbers) / MOVE).astype(np.int64) * keys.is_moved
+    return _with_numbers(rows, kind, keys.numbers + moves * MOVE)
 
 
 class _Keys(NamedTuple):
@@ -128,7 +126,7 @@ class _Keys(NamedTuple):
         times = rows["time_ns"].to_numpy()
         is_imported = rows[_FILE].is_valid().to_numpy()
         # Other numbers lie behind the time only by the age of their run.
-        is_moved = ~is_imported & (times // 1_000 - numbers > _MOVE * 0.9)
+        is_moved = ~is_imported & (times // 1_000 - numbers > MOVE * 0.9)
         ids = rows[_ID].cast(pa.string()).combine_chunks() if kind is TICK else None
         return cls(np.arange(len(rows)), numbers, times, is_imported, is_moved, ids)
 
@@ -151,7 +149,7 @@ class _FeedRows:
         self._near = near
         self._has_twin = np.isin(own.numbers, near.numbers)
         self._is_stored = self._stored_mask()
-        self._was_moved = _is_among(own.numbers - _MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
+        self._was_moved = _is_among(own.numbers - MOVE, own.times, near.at(np.flatnonzero(near.is_moved)))
         self.has_other_twin = self._other_twin_mask() & ~self._is_stored
         self._new_numbers = own.numbers[(self.has_other_twin | ~self._has_twin) & ~self._was_moved]
 
@@ -239,7 +237,7 @@ class _FeedRows:
         if self._kind is BOOK or not len(own.numbers):
             return np.zeros(len(own.numbers), bool)
         within = Range(int(own.times.min()) - RECEIPT_LAG_NS, int(own.times.max()) + RECEIPT_LAG_NS)
-        offered = _with_numbers(self._rows.take(own.places), self._kind, own.numbers - is_taken * _MOVE)
+        offered = _with_numbers(self._rows.take(own.places), self._kind, own.numbers - is_taken * MOVE)
         return copy_mask(self._kind, self._stored.read(self._ticker, within), offered)
 
     def _steps_back(self) -> bool:
@@ -267,7 +265,7 @@ class _FeedRows:
         """Return which rows lie just before or after those of their attempt whose numbers another run has."""
         own = self._own
         near = self._near
-        moved = _times_by_number(near.numbers[near.is_moved] + _MOVE, near.times[near.is_moved])
+        moved = _times_by_number(near.numbers[near.is_moved] + MOVE, near.times[near.is_moved])
         moved |= _times_by_number(own.numbers[is_taken], own.times[is_taken])
         others = _times_by_number(own.numbers[~is_taken], own.times[~is_taken])
         others |= _times_by_number(near.numbers, near.times)
