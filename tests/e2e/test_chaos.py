@@ -151,7 +151,10 @@ def next_boundary_ns():
 
 @pytest.mark.parametrize(
     ("seed", "rounds", "trades_max"),
-    [(1, 1, 80), *(pytest.param(seed, 3, 800, marks=pytest.mark.soak) for seed in new_seeds(3))],
+    [
+        pytest.param(1, 1, 80, marks=pytest.mark.release),
+        *(pytest.param(seed, 3, 800, marks=pytest.mark.soak) for seed in new_seeds(3)),
+    ],
 )
 def test_history_ticks_bars_and_trigger_events_equal_the_exchanges_after_random_failures(
     platform, seed, rounds, trades_max

@@ -44,6 +44,7 @@ def test_the_code_runs_and_prints_what_the_page_shows(platform, page, tmp_path, 
 
 
 @pytest.mark.filterwarnings("ignore::relay_client.AssetWarning")
+@pytest.mark.release
 def test_the_guide_to_comparisons_ends_with_a_table_and_a_chart(platform, tmp_path, monkeypatch, capsys):
     def has_rates_of_both_assets():
         done = platform.command("across", "--json")

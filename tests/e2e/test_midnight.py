@@ -11,7 +11,7 @@ from tests.support.processes import wait_until
 from tests.support.servers.webhook import webhook
 from tests.support.shifted_clock import ShiftedClock
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1_200)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_200)]
 
 TICKER = "SOL/USDT.BINANCE"
 HOUR_S = 3_600

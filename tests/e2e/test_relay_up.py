@@ -68,7 +68,8 @@ def test_status_shows_every_part_and_a_second_supervisor_is_refused_with_the_hol
     assert {"gateway", "manager", "ingestor", "history"} <= set(json.loads(stat.stdout))
 
 
-@pytest.mark.parametrize("log", ["embedded", pytest.param("kafka", marks=pytest.mark.release)])
+@pytest.mark.release
+@pytest.mark.parametrize("log", ["embedded", "kafka"])
 def test_a_killed_supervisor_leaves_no_orphan_and_the_next_start_has_the_old_bars(tmp_path: Path, log: str):
     platform = Platform(tmp_path / "data", "--event-log", log)
     start_ns = parse_iso_ns("2025-03-01")

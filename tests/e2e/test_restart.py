@@ -14,14 +14,14 @@ from tests.e2e.conftest import BUSY_TICKERS, drive_busy_markets
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1_200)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_200)]
 
 TICKERS = BUSY_TICKERS
 KINDS = ("tick", "book", "quote")
 INGESTORS = ("ingestor", "ingestor-2")
 
 
-@pytest.fixture(scope="module", params=["embedded", pytest.param("kafka", marks=pytest.mark.release)])
+@pytest.fixture(scope="module", params=["embedded", "kafka"])
 def platform(request, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         drive_busy_markets(patch)

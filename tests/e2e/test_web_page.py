@@ -82,6 +82,7 @@ def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform
     expect(page.locator("#trigger-list")).not_to_contain_text("123,456.5")
 
 
+@pytest.mark.release
 def test_a_contract_shows_its_book_its_funding_its_alerts_and_stored_depth(page, platform):
     ticker = "BTC/USDT:USDT.BINANCE"
     with platform.client() as client:
@@ -118,6 +119,7 @@ def test_a_contract_shows_its_book_its_funding_its_alerts_and_stored_depth(page,
     assert ladder(page) == [list(level) for level in (*book.asks[:10][::-1], *book.bids[:10])]
 
 
+@pytest.mark.release
 def test_a_day_of_the_calendar_is_fetched_and_a_recording_is_started_and_stopped(page, platform):
     ticker = "POL/USDT.BINANCE"
     with platform.client() as client:

@@ -39,7 +39,7 @@ def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
     assert world.tables.complete_time("BUSY/USDT.BINANCE")
 
 
-@pytest.mark.ci
+@pytest.mark.release
 @pytest.mark.parametrize("seed", FAILED_ONCE)
 def test_seeds_that_have_found_a_fault(seed):
     _storm_and_calm(seed, minutes=10)

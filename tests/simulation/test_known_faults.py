@@ -174,6 +174,7 @@ def test_the_product_recovers(scenario):
     _run(scenario)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("scenario", "put_back", "violation"), CASES, ids=_IDS)
 def test_the_fault_is_caught(scenario, put_back, violation, monkeypatch):
     put_back(monkeypatch)

@@ -13,7 +13,7 @@ from tests.e2e.test_other_exchanges import fields, true_trades
 from tests.support.feeds.books import step_levels
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
 
 SECOND_NS = 10**9
 DAY_NS = 86_400 * SECOND_NS

@@ -104,6 +104,7 @@ def test_another_file_than_the_jar_is_refused(tmp_path, monkeypatch):
         rings.aeron_pair(tmp_path)
 
 
+@pytest.mark.release
 def test_too_little_shared_memory_is_told(tmp_path, shared, monkeypatch):
     made(tmp_path)
     monkeypatch.setattr(rings_aeron, "SHARED_BYTES_MIN", 1 << 60)
