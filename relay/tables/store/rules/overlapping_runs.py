@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
-from relay.model.kinds.registry import BOOK
+from relay.model.kinds.registry import BOOK, TICK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
@@ -152,6 +152,8 @@ class _Side:
         self.keys = {name: rows[name].fill_null(0).to_numpy() for name in names}
         has_sequences = kind.has_state and "sequence" in rows.column_names
         self.keys["sequence"] = rows["sequence"].fill_null(0).to_numpy() if has_sequences else np.zeros(len(rows), int)
+        lacks_id = rows["exchange_trade_id"].is_null() if kind is TICK else np.full(len(rows), not kind.has_state)
+        self.keys["lacks_id"] = np.asarray(lacks_id, bool)
         files = pc.unique(rows["imported_from"]).drop_null()
         # This installation's raw messages have the feed's own times of receipt.
         foreign = files.filter(pa.array([not is_raw_source(file_source(one)) for one in files.to_pylist()], pa.bool_()))
@@ -182,6 +184,8 @@ class _TickerRuns:
         self._received = self._combined_column("received_ns")[self._firsts]
         self._offsets = self._combined_column("log_offset")[self._firsts]
         self._is_undated = (self._times == self._received) & kind.has_state
+        # Where attempts have met, ``met_copies`` has counted the rows without an id, so those that remain are new.
+        self._is_counted = self._combined_column("lacks_id")[self._firsts] & may_mix
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
         self._is_copy = np.zeros(len(numbers), bool)
@@ -239,9 +243,8 @@ class _TickerRuns:
                 continue
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
-            # Where attempts have met, ``met_copies`` has counted the alike events, and those that remain are new.
-            if self._kind.has_state or not self._may_mix:
-                self._is_copy[run] |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
+            has_duplicates = self._has_duplicates(run, theirs, is_later=other.start < run.start)
+            self._is_copy[run] |= has_duplicates & ~self._is_counted[run]
             if other.start > run.start:
                 is_covered = (times > first_ns) & (times < last_ns) & ~self._may_lack(theirs, run)
                 if self._may_mix or (self._offsets[theirs] < 0).all():
