@@ -69,11 +69,17 @@ def test_a_complete_instant_has_the_order_of_the_exchange(ours, tmp_path, seed, 
     sink(ours, batches[1])
     sink(ours, batches[2])
 
+    mixed = 0
     for ticker in tickers:
         missing = ours.reader.missing(TICK, ticker, within=Range(at(-1), at(1_000)))
-        for time_ns, rows in groupby(ours.rows(TICK, ticker), lambda row: row["time_ns"]):
+        for time_ns, instant in groupby(ours.rows(TICK, ticker), lambda row: row["time_ns"]):
+            if intersect(Range(time_ns, time_ns + 1), missing):
+                continue
+            rows = list(instant)
             places = [int(row["exchange_trade_id"]) for row in rows]
-            assert places == sorted(set(places)) or intersect(Range(time_ns, time_ns + 1), missing), ticker
+            assert places == sorted(set(places)), ticker
+            mixed += len({row["imported_from"] for row in rows}) > 1
+    assert mixed, "no complete timestamp has trades of both sources"
 
 
 @pytest.mark.parametrize("stored", [range(4), range(1, 5), range(4, 5), range(4, 6)])
