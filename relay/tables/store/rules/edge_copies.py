@@ -33,9 +33,10 @@ def edge_copy_mask(batch: FileRunBatch, extent: Extent, rows: pa.Table, stored: 
     is_held_near = is_held & np.isin(steps, steps[is_edge])
     unpaired = near.filter(~match_rows(batch.kind, near, stored, among=is_held_near).is_stored)
     is_copy = match_rows(batch.kind, unpaired, stored, among=is_edge).is_offered
-    # A feed's run may end with the state with which a file begins. Its other rows are never an adjacent file's.
-    may_be_adjacent = stored["imported_from"].is_valid().to_numpy() | batch.kind.has_state
-    for index in np.flatnonzero(is_copy & may_be_adjacent).tolist():
+    if not batch.kind.has_state:
+        return is_copy
+    # A run may end with the state with which a file begins.
+    for index in np.flatnonzero(is_copy).tolist():
         number = stored["number"][index].as_py()
         time_ns = stored["time_ns"][index].as_py()
         received = _receipts_of_run(batch.table.snapshot(), batch.table.ticker, number, time_ns)

@@ -160,13 +160,18 @@ class _ExtentComparison:
         return is_held & ~is_beyond
 
     def check_no_boundary_repeats(self, earlier: _ExtentComparison) -> None:
-        """Raise if the previous file of this import ends with rows that this file repeats at its first timestamp."""
-        if self.extent.is_of_books or not self.extent.directly_continues(earlier.extent):
+        """Raise if the previous file of this import ends with rows that this file repeats at its start."""
+        start_ns = self.extent.span.start_ns
+        times_ns = earlier.rows["time_ns"].to_numpy()
+        if earlier.extent.has_receipts and not self._kind.has_state:
+            shared = earlier.rows.filter(times_ns >= start_ns)
+        elif earlier.extent.has_receipts or self.extent.is_of_books:
             return
-        shared = earlier.rows.filter(pc.equal(earlier.rows["time_ns"], self.extent.span.start_ns))
-        if not earlier.extent.has_receipts and self._duplicate_mask(shared).any():
-            moment = Range(self.extent.span.start_ns, self.extent.span.start_ns + 1)
-            raise overlap_error(self._kind, shared["ticker"][0].as_py(), moment)
+        else:
+            shared = earlier.rows.filter((times_ns == start_ns) & self.extent.directly_continues(earlier.extent))
+        if len(shared) and self._duplicate_mask(shared).any():
+            both = Range(start_ns, pc.max(shared["time_ns"]).as_py() + 1)
+            raise overlap_error(self._kind, shared["ticker"][0].as_py(), both)
 
     def _duplicate_mask(self, others: pa.Table) -> Any:
         """Return which of ``others`` match one of the extent's rows."""

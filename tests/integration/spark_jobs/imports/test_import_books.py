@@ -276,6 +276,32 @@ def test_a_replacement_doubles_no_edge_that_was_received_at_another_time(lake, s
     assert sorted(lake.rows(QUOTE, BTC)["bid_amount"].to_pylist()) == list(everything)
 
 
+def liquidation_files(lake):
+    """Return a file that ends with a liquidation, and one that begins with it, but has received it 7 ms later."""
+    files = (
+        [(5, 5.1, ",sell,1,1"), (9.9, 9.996, ",sell,1,2")],
+        [(9.9, 10.003, ",sell,1,2"), (15, 15.1, ",sell,1,3")],
+    )
+    paths = [timed_file(lake, f"liquidations-{at}", "id,side,price,amount", rows) for at, rows in enumerate(files)]
+    for path in paths:
+        path.write_text(path.read_text().replace("binance,", "binance-futures,"))
+    return paths
+
+
+@pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+def test_a_liquidation_at_the_edge_of_two_sites_files_is_not_doubled(lake, order):
+    paths = liquidation_files(lake)
+    first, second = (paths[at] for at in order)
+    options = "--ticker", PERPETUAL, "--kind", LIQUIDATION.name
+    with pytest.raises(SettingsError, match="would be doubled"):
+        lake.load(first, second, *options)
+    lake.load(first, *options)
+    with pytest.raises(SettingsError, match="pass --replace"):
+        lake.load(second, *options)
+    lake.load(second, *options, "--replace")
+    assert sorted(lake.rows(LIQUIDATION, PERPETUAL)["amount"].to_pylist()) == [1, 2, 3]
+
+
 def test_a_replacement_does_not_double_the_only_recorded_liquidation(lake):
     recorded = feed_rows(LIQUIDATION.name, [PERPETUAL], [(T0_US + 10**6) * 1_000], T0_US)
     [row] = recorded.to_pylist()
