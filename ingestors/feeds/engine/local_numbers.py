@@ -16,6 +16,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from ingestors.feeds.engine.first_numbers import first_number_without_id
 from ingestors.feeds.engine.hole_before_run import whole_from_ns
 from ingestors.feeds.engine.joining import JoinPoint
 from ingestors.feeds.engine.values import LiveTrade
@@ -57,8 +58,9 @@ class LocalNumbering:
     """
 
     def __init__(
-        self, resume_after: int | None = None, resumed_ns: int = 0, *, has_composite_ids: bool = False
+        self, resume_after: int | None = None, resumed_ns: int = 0, *, has_composite_ids: bool = False, attempt: int = 0
     ) -> None:
+        self._attempt = attempt
         self._has_composite_ids = has_composite_ids
         self._number = resume_after or 0
         self._lowest_first = self._number + _UNREPORTED_MAX
@@ -301,13 +303,19 @@ class LocalNumbering:
             if self._last:
                 self._number += 1
             else:
-                # At least one number is skipped between runs: consecutive numbers prove that nothing is missing.
-                self._number = max(trade.time_ns // 1_000, self._number + 2, self._lowest_first)
+                self._number = self._first_number(trade)
                 self._began_ns = trade.time_ns
             self._last = replace(trade, number=self._number)
             numbered.append(self._last)
             self.mark_seen((trade,), are_live=are_live)
         return numbered
+
+    def _first_number(self, trade: LiveTrade) -> int:
+        first = max(trade.time_ns // 1_000, self._lowest_first)
+        if not trade.exchange_id:
+            first = first_number_without_id(first, self._attempt)
+        # At least one number is skipped between runs: consecutive numbers prove that nothing is missing.
+        return max(first, self._number + 2)
 
     def mark_seen(self, trades: Iterable[LiveTrade], *, are_live: bool = False) -> None:
         """Remember trades, so that they are not numbered if they come again."""

@@ -37,7 +37,7 @@ def requested_resume_position(asked: RealtimeParams) -> Resumption:
 
 
 def local_resumption(
-    asked: RealtimeParams, published: TradeMark | None, *, has_composite_ids: bool = False
+    asked: RealtimeParams, published: TradeMark | None, *, has_composite_ids: bool = False, attempt: int = 0
 ) -> tuple[Resumption, LocalNumbering]:
     """Return the resume position and the numbering for trades without consecutive ids.
 
@@ -50,9 +50,9 @@ def local_resumption(
         start = Resumption(*published, until_ns=published[1])
     cut = asked.cut
     if not cut.HasField("number") or cut.number < (start.number or 0):
-        return start, LocalNumbering(start.number, start.time_ns, has_composite_ids=has_composite_ids)
+        return start, LocalNumbering(start.number, start.time_ns, has_composite_ids=has_composite_ids, attempt=attempt)
     # The numbers continue from the cut if REST's recent trades reach back to it.
-    numbering = LocalNumbering(has_composite_ids=has_composite_ids)
+    numbering = LocalNumbering(has_composite_ids=has_composite_ids, attempt=attempt)
     numbering.continue_after(cut.number, cut.time, cut.until, last_ids_of(cut))
     return Resumption(cut.number, cut.time, cut.until), numbering
 

@@ -65,7 +65,9 @@ class FeedBuilder:
                 return BookQuoteFeed(listing, ordering, records, shared, resubscribe, quiet_ns=quiet_ns, lane=lane)
             case LocalNumbers():
                 published = self._numbered.get(request.ticker)
-                start, numbering = local_resumption(asked, published, has_composite_ids=ordering.has_composite_ids)
+                start, numbering = local_resumption(
+                    asked, published, has_composite_ids=ordering.has_composite_ids, attempt=request.attempt
+                )
                 parts = self._trade_feed_arguments(
                     listing, records, start, replace(self._rules, fill_trades_max=0, hold_ns=0)
                 )

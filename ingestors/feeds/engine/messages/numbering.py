@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from copy import copy
 from typing import Any
 
-from ingestors.feeds.engine.first_numbers import first_number
+from ingestors.feeds.engine.first_numbers import first_number, first_number_without_id
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.quiet import QuietTimeTracker
 from relay.model.books.validity import STEP_NS
@@ -155,7 +155,11 @@ class Numbering:
         return time_ns < self.newest_ns - STEP_NS
 
     def _first_number(self, wall_ns: int) -> int:
-        return max((self.last_number or 0) + 2, self._late_number + 2, first_number(wall_ns, self._attempt))
+        if self._order.carries_states:
+            first = first_number(wall_ns, self._attempt)
+        else:
+            first = first_number_without_id(wall_ns // 1_000, self._attempt)
+        return max((self.last_number or 0) + 2, self._late_number + 2, first)
 
     def _store_suspects_as_late(self) -> None:
         for suspect in self._suspects:

@@ -15,7 +15,7 @@ T0_NS = 1_750_000_000 * 10**9
 def trades(start, end):
     """Three trades share each millisecond."""
     return [
-        LiveTrade(0, T0_NS + at // 3 * 10**6, 1, 1, 0, 0, True, 0, native_id=str(at))
+        LiveTrade(0, T0_NS + at // 3 * 10**6, 1, 1, 0, 0, True, 0, native_id=str(at), exchange_id=str(at))
         for at in range(max(start, 0), end)
     ]
 
