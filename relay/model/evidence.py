@@ -25,6 +25,7 @@ __all__ = [
     "LOCAL_NUMBERS",
     "LOSS_NUMBER",
     "REACH_NS",
+    "UNORDERED_NUMBER",
     "WITNESSED",
     "Run",
     "Span",
@@ -52,6 +53,8 @@ LOSS_NUMBER = -(2**62) + 1
 """A span with this ``last`` proves nothing. It marks time in which a second source has shown that rows are missing."""
 CHECKED_NUMBER = LOSS_NUMBER + 1
 """A span with this ``last`` proves nothing either. It marks complete time with which a second source agrees."""
+UNORDERED_NUMBER = LOSS_NUMBER + 2
+"""A span with this ``last`` marks a timestamp whose trades are stored out of order. Nothing outweighs it."""
 REACH_NS = 32 * DAY_NS
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
 WITNESSED = "/witnessed"
@@ -231,7 +234,9 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         found = subtract_all(found, lost)
         whole = subtract_all(whole, lost)
     # A jump between local numbers does not refute the span of a fetch or a file.
-    return union([*found, *whole]) if is_local else found
+    found = union([*found, *whole]) if is_local else found
+    unordered = [Range(span.start_ns, span.end_ns) for span in spans if span.last == UNORDERED_NUMBER]
+    return subtract_all(found, unordered) if unordered else found
 
 
 def _first_instants(runs: Sequence[Run], spans: Iterable[Span], ends: Mapping[int, int]) -> list[Range]:

@@ -22,6 +22,7 @@ from pyiceberg.expressions import (
 )
 from pyiceberg.expressions.visitors import IN_PREDICATE_LIMIT
 
+from relay.model.evidence import UNORDERED_NUMBER
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.ranges import Range
 
@@ -187,8 +188,12 @@ def multi_ticker_spans_filter(tickers: Iterable[str], kind: str, within: Range) 
 
 
 def stated_spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:
-    """Match the spans that touch a range and name no row, as a fill and ``relay import --complete`` store them."""
-    return And(spans_filter(ticker, kind, within), And(IsNull("first_number"), IsNull("last_number")))
+    """Match the spans that touch a range and name no row, as a fill and ``relay import --complete`` store them.
+
+    The marks of trades that are out of order match too, because they also end when the rows are replaced.
+    """
+    names_no_row = And(IsNull("first_number"), IsNull("last_number"))
+    return And(spans_filter(ticker, kind, within), Or(names_no_row, EqualTo("last_number", UNORDERED_NUMBER)))
 
 
 def claimed_spans_filter(kind: str, sources: Iterable[str]) -> BooleanExpression:

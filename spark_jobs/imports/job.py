@@ -257,7 +257,7 @@ class _SeriesImport:
         self._pending.covered = report.covered
         with closing(open_tables(tables)) as reader:
             self._leave_losses_unproved(reader)
-            self._pending.spans = import_spans(report, self._kind, self._results, is_complete=self._request.complete)
+            self._pending.spans += import_spans(report, self._kind, self._results, is_complete=self._request.complete)
             return commit_bulk(
                 writer,
                 reader,

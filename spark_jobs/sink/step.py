@@ -12,6 +12,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.periods import MINUTE_NS
 from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import SourceOffsets
+from relay.tables.rows.spans import spans_table
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.batches import FeedBatch, LateStateBatch
 from relay.tables.store.pending import PendingWrite
@@ -106,7 +107,10 @@ def _decode_and_write(parameters: SinkParameters, records: pa.Table) -> SinkResu
             )
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
     small = {name: rows for name, rows in decoded.rows.items() if name not in written}
-    return SinkResult(written, small, decoded.quarantine, decoded.spans, runs)
+    spans = decoded.spans
+    if marks := [mark for pending, _ in written.values() for mark in pending.spans]:
+        spans = pa.concat_tables([spans, spans_table(marks).cast(spans.schema)])
+    return SinkResult(written, small, decoded.quarantine, spans, runs)
 
 
 def _write_late_states(

@@ -34,7 +34,9 @@ __all__ = [
     "contradicting_row_mask",
     "count_differences",
     "differing",
+    "is_of_second_source",
     "is_well_inside",
+    "lacks_id",
     "match_rows",
     "possible_duplicate_mask",
     "range_indices",
@@ -220,6 +222,16 @@ def _compared_rows(kind: Kind, rows: pa.Table) -> pa.Table:
     if kind is BOOK and len(rows):
         return rows.filter(is_update(rows) & pc.equal(rows["kind"], "DELTA").to_numpy())
     return rows
+
+
+def is_of_second_source(rows: pa.Table) -> Any:
+    """Return which rows a file or a fetch has brought."""
+    return pc.or_(rows["imported_from"].is_valid(), rows["fetched_from"].is_valid()).to_numpy()
+
+
+def lacks_id(kind: Kind, rows: pa.Table) -> Any:
+    """Return which rows are events without an id. Two different ones can be alike in time and values."""
+    return rows["exchange_trade_id"].is_null().to_numpy() if kind is TICK else np.full(len(rows), not kind.has_state)
 
 
 def unambiguous_content_keys(kind: Kind, rows: pa.Table) -> pa.Array:

@@ -9,11 +9,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.evidence import Span, SpanSource
+from relay.model.evidence import UNORDERED_NUMBER, Span, SpanSource
 from relay.model.periods import DAY_NS
 from relay.tables.schema import SPANS_COLUMNS
 
-__all__ = ["SPAN_KEY", "days_of", "latest_spans", "span_row", "spans_table"]
+__all__ = ["SPAN_KEY", "days_of", "latest_spans", "span_row", "spans_table", "unordered_row"]
 
 SPAN_KEY = ("ticker", "kind", "origin", "end_ns")
 
@@ -39,6 +39,14 @@ def span_row(
         "last_number": span.last,
         "fetched_from": fetched_from,
     }
+
+
+def unordered_row(
+    ticker: str, time_ns: int, *, source: SpanSource, file: str = "", fetched_from: str | None = None
+) -> dict[str, Any]:
+    """Return the mark of a timestamp whose trades are stored out of order. That of an import has its file's name."""
+    span = Span(time_ns, time_ns + 1, last=UNORDERED_NUMBER)
+    return span_row(ticker, span, source=source, origin=file or f"unordered/{time_ns}", fetched_from=fetched_from)
 
 
 def spans_table(rows: Iterable[dict[str, Any]]) -> pa.Table:

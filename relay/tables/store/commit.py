@@ -9,14 +9,14 @@ from __future__ import annotations
 import signal
 import threading
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from typing import Any
 
 import pyarrow as pa
 
-from relay.model.evidence import SpanSource
+from relay.model.evidence import UNORDERED_NUMBER, SpanSource
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, subtract_all, union
 from relay.tables.port import TableReader
@@ -91,7 +91,7 @@ def commit_bulk(
         with _ignore_stop_signals(), commit_spans_around(spans_table(pending.spans), commit_spans):
             if has_rows:
                 if pending.replaced:
-                    _withdraw_spans(writer, series, union(file_ranges))
+                    _withdraw_spans(writer, series, union(file_ranges), keeps_order=keeps_losses)
                 _commit_rows(writer, series, pending, read, file_names, keeps_losses=keeps_losses)
             if series.period_seconds and pending.covered:
                 _commit_coverage(writer, reader, series, pending.covered, now_ns)
@@ -136,11 +136,21 @@ def _withdraw_verdicts(writer: BulkWriter, series: SeriesView, replaced: list[Ra
             verdicts.withdraw(series.ticker, KIND_OF_TABLE[series.name], replaced, keeps_losses=keeps_losses)
 
 
-def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Range]) -> None:
+def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Range], *, keeps_order: bool) -> None:
     """Remove ascending ranges from the spans of earlier imports, fills and fetches, before their rows are replaced.
 
     Bars and kinds without a feed keep theirs, because a replacement does not remove the rows that its file lacks.
+
+    Args:
+        keeps_order: the marks of trades that are out of order stay, because the new rows cannot mend that.
     """
+
+    def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
+        if row["last_number"] != UNORDERED_NUMBER:
+            return ranges
+        # A file may have only some trades of its first and last timestamps.
+        return () if keeps_order else [Range(one.start_ns + 1, one.end_ns - 1) for one in ranges]
+
     kind = KIND_OF_TABLE[series.name]
     if series.period_seconds or KINDS[kind].no_feed or not ranges:
         return
@@ -148,7 +158,7 @@ def _withdraw_spans(writer: BulkWriter, series: SeriesView, ranges: Sequence[Ran
     hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
     stated = view.read(hull)
     if len(stated):
-        writer.commit(view, view.write(cut_spans(lambda _: ranges, stated)), replaced=[hull])
+        writer.commit(view, view.write(cut_spans(cut_of, stated)), replaced=[hull])
 
 
 def _commit_coverage(

@@ -1,7 +1,7 @@
 """Keeps a source's order among the trades of one timestamp, if some of them are stored already (decision 0081).
 
 Reads sort those trades by their numbers. A new run takes its numbers from its time, which does not say whether they
-must lie below or above those of the stored trades.
+must lie below or above those of the stored trades. A timestamp whose order cannot be kept is marked, and is missing.
 """
 
 from __future__ import annotations
@@ -12,10 +12,19 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from relay.model.kinds.tick.matching import is_local
+from relay.model.evidence import COUNTED_NUMBERS
+from relay.model.kinds.tick.matching import has_exchange_ids, is_local, is_second_of_id
 from relay.tables.store.hole_fills import RunNumberAllocator
 
-__all__ = ["numbers_in_source_order"]
+__all__ = ["has_no_sequence", "numbers_in_source_order", "unordered_times"]
+
+_MOVED_MIN = 10**14
+"""Only a number that the sink has moved (decision 0020) lies this far behind its time in microseconds."""
+
+
+def has_no_sequence(numbers: Any) -> Any:
+    """Return which trade numbers are not derived from the exchange's consecutive ids, which would give the order."""
+    return ~has_exchange_ids(numbers) & ~is_second_of_id(numbers)
 
 
 def numbers_in_source_order(
@@ -40,6 +49,31 @@ def numbers_in_source_order(
         instant = np.arange(*times_ns.searchsorted([time_ns, time_ns + 1]))
         _place_instant(time_ns, placed, instant[is_new[instant]], instant[is_stored[instant]], free)
     return np.where(is_new, placed, numbers)
+
+
+def unordered_times(times_ns: Any, numbers: Any, is_new: Any, stored: pa.Table, stored_index: Any) -> list[int]:
+    """Return the timestamps whose trades the table will have in another order than a source has.
+
+    Only the order of two different runs counts. Within a run, the order is that of the source which delivered it.
+    The arguments are those of :func:`numbers_in_source_order`, with the final numbers of the new trades.
+    """
+    stored_numbers = stored["trade_number"].to_numpy()
+    paired = np.flatnonzero((stored_index >= 0) & ~is_new)
+    placed = numbers.copy()
+    placed[paired] = stored_numbers[stored_index[paired]]
+    is_compared = is_new.copy()
+    is_compared[paired] = stored["time_ns"].to_numpy()[stored_index[paired]] == times_ns[paired]
+    is_compared &= has_no_sequence(placed)
+    compared = np.flatnonzero(is_compared)
+    if not len(compared):
+        return []
+    compared = compared[np.argsort(times_ns[compared], kind="stable")]
+    runs = placed[compared] - np.union1d(stored_numbers, placed[is_new]).searchsorted(placed[compared])
+    # Moved numbers may be consecutive although they are of two attempts.
+    is_moved = (times_ns // 1_000 - placed > _MOVED_MIN) & (placed >= COUNTED_NUMBERS.stop)
+    runs = np.where(is_moved[compared], placed[compared], runs)
+    is_inverted = (np.diff(runs) < 0) & (np.diff(times_ns[compared]) == 0)
+    return list(np.unique(times_ns[compared[1:][is_inverted]]).tolist())
 
 
 def _place_instant(time_ns: int, numbers: Any, new: Any, stored: Any, free: RunNumberAllocator) -> None:

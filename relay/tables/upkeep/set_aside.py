@@ -23,7 +23,7 @@ from pyiceberg.table import Table
 
 from relay.errors import RetryableError, SettingsError
 from relay.model.books.validity import SET_ASIDE
-from relay.model.evidence import SpanSource
+from relay.model.evidence import UNORDERED_NUMBER, SpanSource
 from relay.model.kinds.matching import matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import SECOND_NS
@@ -207,7 +207,8 @@ class _LostTimeRanges:
 
     def _ranges_for_span_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
         # Drop a feed's span if a file of gaps is lost, because one of those gaps may have refuted it.
-        is_refutable = (row["source"], row["kind"]) == (SpanSource.FEED, TICK.name) and row["last_number"] is not None
+        is_of_feed = (row["source"], row["kind"]) == (SpanSource.FEED, TICK.name)
+        is_refutable = is_of_feed and row["last_number"] not in (None, UNORDERED_NUMBER)
         if is_refutable and any(self._may_hold(one, row["ticker"], 0) for one in self._gaps):
             return [Range(row["start_ns"], row["end_ns"])]
         return self.ranges_for_series(row["ticker"], row["kind"], 0)

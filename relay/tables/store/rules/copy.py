@@ -7,8 +7,10 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 
-from relay.model.evidence import Span
+from relay.model.evidence import Span, SpanSource
 from relay.model.kinds.registry import BOOK, KINDS
+from relay.model.ranges import Range
+from relay.tables.rows.spans import unordered_row
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.pending import ADDED, MatchedRows, PendingWrite
 from relay.tables.store.rules.copy_bars import BarFill
@@ -32,6 +34,9 @@ def select_copied_rows(batch: CopyBatch) -> Iterator[MatchedRows]:
         for one in fill.filled:
             name = batch.name or first_file_in_range(offered, one)
             evidence.spans.append(imported_span(offered.ticker, offered.kind, Span(one.start_ns, one.end_ns), name))
+    for time_ns in fill.unordered_ns if isinstance(fill, RowFill) else ():
+        name = batch.name or first_file_in_range(offered, Range(time_ns, time_ns + 1))
+        evidence.spans.append(unordered_row(offered.ticker, time_ns, source=SpanSource.IMPORT, file=name))
     yield MatchedRows(pa.table({}), evidence)
 
 

@@ -30,7 +30,7 @@ from relay.tables.read.exchange_clock import is_undated
 from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import RunNumberAllocator, with_free_numbers
-from relay.tables.store.instant_order import numbers_in_source_order
+from relay.tables.store.instant_order import has_no_sequence, numbers_in_source_order, unordered_times
 from relay.tables.store.pending import IncompatibleRowsError
 from relay.tables.store.rules.hole_edges import aligned_at_edges
 from relay.tables.store.rules.id_restarts import neighbor_trades
@@ -46,6 +46,7 @@ class RowFill:
 
     Attributes:
         filled: the missing ranges that are complete once the rows of :meth:`tables` are stored.
+        unordered_ns: the timestamps whose trades are then stored in a wrong or an unknown order.
     """
 
     def __init__(self, batch: CopyBatch, kind: Kind) -> None:
@@ -63,6 +64,7 @@ class RowFill:
         self._has_disagreed = False
         self._unmended = RangeArray.of(batch.refuted)
         self.filled = batch.fillable_ranges
+        self.unordered_ns: list[int] = []
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store.
@@ -78,6 +80,7 @@ class RowFill:
             left = Range(page.end_ns, left.end_ns)
             yield self._rows_to_add(page)
         self.filled = subtract_all(self.filled, self._unmended)
+        self.filled = subtract_all(self.filled, [Range(time_ns, time_ns + 1) for time_ns in self.unordered_ns])
         if self._kind is TICK and self._has_disagreed and not self._agreed:
             raise IncompatibleRowsError(
                 f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}"
@@ -107,7 +110,18 @@ class RowFill:
         if self._kind is TICK:
             is_new = is_taken & (holes >= 0) & ~has_exchange_ids(numbers)
             numbers = numbers_in_source_order(times, numbers, is_new, stored, matches.stored_index, self._free)
+            is_changed = is_taken | ((range_indices([page], times) == 0) & (holes >= 0))
+            unordered_ns = unordered_times(times, numbers, is_taken, stored, matches.stored_index)
+            guessed_ns = self._times_of_unknown_order(times[is_taken & has_no_sequence(numbers)], stored, matches)
+            doubted_ns = np.array([*unordered_ns, *guessed_ns], np.int64)
+            self.unordered_ns += np.intersect1d(doubted_ns, times[is_changed]).tolist()
         return _with_column(offered, self._number, pa.array(numbers)).take(order)
+
+    def _times_of_unknown_order(self, taken_ns: Any, stored: pa.Table, matches: Matches) -> list[int]:
+        """Return the complete timestamps that get a trade, and have another which the source lacks."""
+        shared_ns = np.intersect1d(taken_ns, stored["time_ns"].to_numpy()[~matches.is_offered])
+        is_complete = (range_indices(self._batch.proved, shared_ns) >= 0) | (range_indices(self.filled, shared_ns) >= 0)
+        return list(shared_ns[is_complete].tolist())
 
     def _compare_with_refuted_time(self, taken_ns: Any, stored: pa.Table) -> None:
         """Count a refuted range as mended once it gets a row that the recording lacked, unless its times may be wrong.

@@ -7,24 +7,29 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import RetryableError
+from relay.model.evidence import SpanSource
 from relay.model.kinds.matching import RECEIPT_LAG_NS
-from relay.model.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS, TICK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX
 from relay.tables.rows.deleted import KIND_OF_TABLE, without_blocked_rows
+from relay.tables.rows.spans import spans_table, unordered_row
 from relay.tables.schema import SERIES_TABLES
 from relay.tables.store.batches import FeedBatch, LateStateBatch, StaleBatch
 from relay.tables.store.pending import MatchedRows, PendingWrite
-from relay.tables.store.rules.late_rows import without_file_copies
+from relay.tables.store.rules.alike_rows import surplus_mask
+from relay.tables.store.rules.feed_order import unordered_feed_times
+from relay.tables.store.rules.late_rows import find_file_copies
 from relay.tables.store.rules.late_states import without_timely_copies
 from relay.tables.store.rules.overlapping_runs import without_overlaps
 from relay.tables.store.rules.taken_numbers import compared_columns, with_feed_numbers, with_untaken_numbers
@@ -48,16 +53,24 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
     def read(tickers: list[str], within: Range) -> pa.Table:
         return table.snapshot().read_many(tickers, within)
 
-    rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns, contested=table.contested)
+    delivered = rows
+    before_ns = batch.late_before_ns
+    is_surplus = surplus_mask(rows, kind, table, before_ns=before_ns)
+    copies = find_file_copies(rows, kind, table.snapshot, is_surplus, before_ns=before_ns, contested=table.contested)
+    mixed = copies.stored if kind is TICK else {}
+    if copies.is_copy.any():
+        rows = rows.filter(~copies.is_copy)
     if not len(rows):
-        return MatchedRows(rows, PendingWrite())
+        return MatchedRows(rows, PendingWrite(spans=_order_marks(delivered, rows, mixed)))
     stored = _stored_keys(table, rows, compared_columns(kind))
     rows, taken_from, taken_until, met = with_untaken_numbers(rows, kind, table, stored)
     found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested, met=met)
     if found.misplaced is not None and batch.on_misplaced is not None:
         batch.on_misplaced(with_feed_numbers(found.misplaced, kind))
     contested = _contested_times(table, rows, stored, found.contested)
-    matched = _deduplicated(table, found.rows, PendingWrite(contested=contested, taken_from=taken_from), stored)
+    marks = _order_marks(delivered, found.rows, mixed)
+    pending = PendingWrite(contested=contested, taken_from=taken_from, spans=marks)
+    matched = _deduplicated(table, found.rows, pending, stored)
     highest = matched.pending.highest
     for ticker, number in taken_until.items():
         if ticker in highest or ticker in table.highest:
@@ -80,11 +93,15 @@ def rematch_stale_batch(batch: StaleBatch) -> Iterator[MatchedRows]:
     """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans.
 
     Raises:
-        RetryableError: some rows now belong in the table of late states, which only a new micro-batch can write.
+        RetryableError: some rows now belong in the table of late states, or need a mark of their order. Only a new
+            micro-batch can write those.
     """
     rows = batch.table.read_files(batch.written.files)
     if not batch.written.fetched_ns:
-        yield append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, TIME_NS_MAX, _refuse_misplaced))
+        matched = append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, TIME_NS_MAX, _repeat_micro_batch))
+        if marks := [mark for mark in matched.pending.spans if mark not in batch.written.spans]:
+            _repeat_micro_batch(spans_table(marks))
+        yield matched
     for ticker, fetched_ns in batch.written.fetched_ns.items():
         own = rows.filter(pc.equal(rows["ticker"], ticker))
         yield deduplicate_fetched(batch.table, own, PendingWrite(fetched_ns={ticker: fetched_ns}))
@@ -97,7 +114,17 @@ def deduplicate_fetched(table: TableVersion, rows: pa.Table, pending: PendingWri
     return _deduplicated(_with_full_lookup(table, rows), rows, pending)
 
 
-def _refuse_misplaced(rows: pa.Table) -> None:
+def _order_marks(delivered: pa.Table, written: pa.Table, stored: Mapping[str, pa.Table]) -> list[dict[str, Any]]:
+    """Return the marks of the timestamps whose trades are out of order, for the tickers in ``stored``."""
+    marks = []
+    for ticker, near in stored.items():
+        offered, new = (rows.filter(pc.equal(rows["ticker"], ticker)) for rows in (delivered, written))
+        times_ns = unordered_feed_times(offered, new, near)
+        marks += [unordered_row(ticker, time_ns, source=SpanSource.FEED) for time_ns in times_ns]
+    return marks
+
+
+def _repeat_micro_batch(rows: pa.Table) -> None:
     raise RetryableError(
         f"an import has just stored rows of {rows['ticker'][0]} for the time of this micro-batch, which is repeated"
     )

@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.model.books.fill import in_memory_page_reader
+from relay.model.evidence import SpanSource
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, RECEIPT_LAG_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
@@ -30,9 +31,10 @@ from relay.tables.read.matching import (
 )
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import deletions, is_being_deleted
+from relay.tables.rows.spans import unordered_row
 from relay.tables.store.batches import FetchBatch, UncommittedFetches
 from relay.tables.store.hole_fills import RunNumberAllocator, book_holes, book_runs_for_holes
-from relay.tables.store.instant_order import numbers_in_source_order
+from relay.tables.store.instant_order import numbers_in_source_order, unordered_times
 from relay.tables.store.pending import IncompatibleRowsError, MatchedRows, PendingWrite
 from relay.tables.store.rules.feed import deduplicate_fetched
 from relay.tables.store.rules.id_restarts import renumber_to_stored_series
@@ -81,18 +83,24 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     claims = list(union(Range(span.start, span.end) for span in spans if not span.HasField("first_number")))
     claimed = subtract_all(claims, [*uncommitted.claimed, *deleted])
     unproved: list[Range] = []
+    unordered_ns: list[int] = []
     if first.kind == BOOK.name:
         rows, unproved = _lacking_books(batch.rows, claimed, stored, uncommitted.free)
     elif is_from_feed(first):
         # The trades at a page's ends are stored too, although their time is not complete.
         offered = subtract_all(_time_of(batch.rows), [*uncommitted.claimed, *deleted])
-        rows = _lacking_trades(batch.rows, offered, stored, uncommitted, source=API, is_beside_feed=True)
+        rows, unordered_ns = _lacking_trades(batch.rows, offered, stored, uncommitted, source=API, is_beside_feed=True)
     else:
         instants = _instants_outside(batch.rows, claims) if first.source == API else []
         offered = [*claimed, *subtract_all(instants, [*uncommitted.claimed, *deleted])]
-        rows = _lacking_trades(batch.rows, offered, stored, uncommitted, source=first.source)
+        rows, unordered_ns = _lacking_trades(batch.rows, offered, stored, uncommitted, source=first.source)
     uncommitted.claimed += subtract_all(claimed, unproved)
-    return _deduplicate_with_spans(batch, rows, [*deleted, *unproved])
+    matched = _deduplicate_with_spans(batch, rows, [*deleted, *unproved])
+    matched.pending.spans.extend(
+        unordered_row(first.ticker, time_ns, source=SpanSource.FETCH, fetched_from=first.source or None)
+        for time_ns in unordered_ns
+    )
+    return matched
 
 
 def _deduplicate_with_spans(batch: FetchBatch, rows: pa.Table, excluded: Sequence[Range]) -> MatchedRows:
@@ -214,8 +222,10 @@ def _lacking_trades(
     *,
     source: str,
     is_beside_feed: bool = False,
-) -> pa.Table:
-    """Return the fetched trades that are not stored yet, as one run for each range in ``claimed``.
+) -> tuple[pa.Table, list[int]]:
+    """Return the fetched trades that are not stored yet, and the timestamps that will be out of order.
+
+    The trades are one run for each range in ``claimed``.
 
     Args:
         is_beside_feed: a feed's run may begin in the same instant, and not be stored yet.
@@ -224,11 +234,12 @@ def _lacking_trades(
         IncompatibleRowsError: a stored trade in that time matches no fetched trade, so it might be stored twice.
     """
     if not len(rows):
-        return rows
+        return rows, []
     rows = rows.sort_by("time_ns")
     times = rows["time_ns"].to_numpy()
     numbers = cast("RunNumberAllocator", uncommitted.free)
     runs = []
+    unordered_ns = []
     for within in claimed:
         start, end = times.searchsorted([within.start_ns, within.end_ns]).tolist()
         if start == end:
@@ -246,10 +257,14 @@ def _lacking_trades(
             is_inside = range_indices([within], near["time_ns"]) >= 0
         if (~matches.is_offered & is_inside).any():
             raise IncompatibleRowsError(_OTHER_IDS)
-        if not matches.is_stored.all():
+        is_new = ~matches.is_stored
+        placed = np.zeros(len(own), np.int64)
+        if is_new.any():
             runs.append(_numbered_run(own, near, matches, numbers, is_beside_feed=is_beside_feed))
+            placed[is_new] = runs[-1]["trade_number"].to_numpy()
+        unordered_ns += unordered_times(times[start:end], placed, is_new, near, matches.stored_index)
     uncommitted.trades += runs
-    return pa.concat_tables([rows[:0], *runs])
+    return pa.concat_tables([rows[:0], *runs]), unordered_ns
 
 
 def _numbered_run(

@@ -31,6 +31,7 @@ from relay.tables.store.batches import FileBatch
 from relay.tables.store.hole_fills import with_free_numbers
 from relay.tables.store.pending import ADDED, KEPT, REPLACED, UNCHANGED, MatchedRows, PendingWrite
 from relay.tables.store.rules.contradictions import check_time_zone_shift, unexpected_rows_error
+from relay.tables.store.rules.file_order import in_order_with_stored, with_stored_numbers_at_edges
 from relay.tables.store.rules.shared_ids import split_off_shared_ids
 from relay.tables.store.spans import bar_spans, bar_starts_ns
 
@@ -122,7 +123,9 @@ def _match_numbered_trades(batch: FileBatch, new: pa.Table, stored: pa.Table, *,
     is_doubled = is_inside & ~is_beyond & possible_duplicate_mask(new, stored, matches, disorder_ns=disorder_ns)
     is_replaced = np.zeros(len(stored), bool)
     if replace:
-        is_renumbered = _stored_mask(matches, numbers != np.append(stored_numbers, 0)[matches.stored_index])
+        new = with_stored_numbers_at_edges(new, stored, matches, is_inside & ~is_doubled & ~matches.is_offered)
+        copy_numbers = np.append(stored_numbers, 0)[matches.stored_index]
+        is_renumbered = _stored_mask(matches, new["trade_number"].to_numpy() != copy_numbers)
         is_replaced = is_inside & (is_doubled | is_renumbered | _stored_mask(matches, matches.differs))
     elif is_doubled.any():
         first_ns = int(stored["time_ns"].to_numpy()[is_doubled].min())
@@ -133,10 +136,12 @@ def _match_numbered_trades(batch: FileBatch, new: pa.Table, stored: pa.Table, *,
         )
     elif (is_unexpected := contradicting_row_mask(TICK, new, matches, batch.proved)).any():
         raise unexpected_rows_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
-    new = with_free_numbers(
-        new, stored_numbers[~is_replaced], _rows_to_write_mask(matches, is_replaced), batch.starts_ns
-    )
-    return _select_rows_to_write(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
+    is_written = _rows_to_write_mask(matches, is_replaced)
+    new = with_free_numbers(new, stored_numbers[~is_replaced], is_written, batch.starts_ns)
+    new, marks = in_order_with_stored(batch, new, stored, matches, is_written)
+    selected = _select_rows_to_write(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
+    selected.pending.spans.extend(marks)
+    return selected
 
 
 def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:

@@ -1,4 +1,4 @@
-"""Drops a feed's late rows if the table has meanwhile got them from a file or a fetch, under other numbers.
+"""Finds a feed's late rows that the table has meanwhile got from a file or a fetch, under other numbers.
 
 Rows may wait for hours in the event log or in an ingestor's spill, where a fetch or a fill cannot see them. Books need
 none of this, because a read follows one run. ``overlapping_runs`` compares the other states.
@@ -7,6 +7,7 @@ none of this, because a read follows one run. ``overlapping_runs`` compares the 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -15,22 +16,42 @@ import pyarrow.compute as pc
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
 from relay.model.kinds.tick.matching import is_local
-from relay.tables.read.matching import match_rows, read_nearby_stored_rows
+from relay.tables.read.matching import (
+    is_of_second_source,
+    lacks_id,
+    match_rows,
+    read_nearby_stored_rows,
+    unambiguous_content_keys,
+)
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["without_file_copies"]
+__all__ = ["FileCopies", "find_file_copies"]
 
 
-def without_file_copies(
-    rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int, contested: Mapping[str, int]
-) -> pa.Table:
-    """Drop the rows that are stored from a file or a fetch. To save reads, only those before a time are checked.
+class FileCopies(NamedTuple):
+    """Which rows are copies, and the stored rows near them for each ticker that has some of another source."""
+
+    is_copy: Any
+    stored: Mapping[str, pa.Table]
+
+
+def find_file_copies(
+    rows: pa.Table,
+    kind: Kind,
+    snapshot: Callable[[], SeriesSnapshot],
+    is_surplus: Any,
+    *,
+    before_ns: int,
+    contested: Mapping[str, int],
+) -> FileCopies:
+    """Find the rows that are stored from a file or a fetch. To save reads, only those before a time are checked.
 
     Args:
+        is_surplus: which rows ``alike_rows`` has found to be copies. They count as such here too.
         contested: by ticker, a later time up to which a feed's page may have brought its trades.
     """
     if kind.has_state or kind.no_feed or not len(rows):
-        return rows
+        return FileCopies(is_surplus, {})
     is_late = rows["time_ns"].to_numpy() < before_ns
     if kind is TICK and (later := {ticker: ns for ticker, ns in contested.items() if ns > before_ns}):
         places = pc.index_in(rows["ticker"], pa.array(list(later)))
@@ -40,19 +61,33 @@ def without_file_copies(
         is_late &= is_local(rows[kind.storage.number].to_numpy())
     places = np.flatnonzero(is_late)
     if not len(places):
-        return rows
+        return FileCopies(is_surplus, {})
     stored = snapshot()
     tickers = rows["ticker"].take(places)
-    is_kept = np.ones(len(rows), bool)
+    is_copy = is_surplus.copy()
+    mixed = {}
     for ticker in pc.unique(tickers).to_pylist():
         own = places[pc.equal(tickers, ticker).to_numpy()]
-        is_kept[own] = ~_is_stored_from_file(rows.take(own), kind, stored)
-    return rows if is_kept.all() else rows.filter(is_kept)
+        near = read_nearby_stored_rows(stored, kind, rows.select(["ticker", "time_ns"]).take(own))
+        of_files = near.filter(is_of_second_source(near))
+        if len(of_files):
+            mixed[ticker] = near
+            own = own[~is_surplus[own]]
+            is_copy[own] = _is_among(kind, rows.take(own), of_files)
+    return FileCopies(is_copy, mixed)
 
 
-def _is_stored_from_file(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
-    is_copy = pc.field("imported_from").is_valid() | pc.field("fetched_from").is_valid()
-    of_files = read_nearby_stored_rows(stored, kind, rows).filter(is_copy)
-    # The log may hold a record twice, and rows without ids are matched one for one.
-    _, firsts, places = np.unique(rows[kind.storage.number].to_numpy(), return_index=True, return_inverse=True)
-    return np.asarray(match_rows(kind, rows.take(firsts), of_files).is_stored[places])
+def _is_among(kind: Kind, rows: pa.Table, of_files: pa.Table) -> Any:
+    """Match rows one for one. The log may hold a record twice, and two attempts may give two rows one number."""
+    if not len(rows):
+        return np.zeros(0, bool)
+    contents = unambiguous_content_keys(kind, rows)
+    codes = contents.dictionary_encode().indices.fill_null(-1).to_numpy()
+    identities = np.column_stack([rows[kind.storage.number].to_numpy(), codes])
+    _, firsts, places = np.unique(identities, axis=0, return_index=True, return_inverse=True)
+    is_copy = match_rows(kind, rows.take(firsts), of_files).is_stored[places]
+    if (is_counted := lacks_id(kind, rows) & is_copy).any():
+        # ``alike_rows`` has left a row with the same content only if its feed has more of them.
+        has_twin = pc.is_in(contents, unambiguous_content_keys(kind, of_files), skip_nulls=True)
+        is_copy &= ~(is_counted & np.asarray(has_twin))
+    return is_copy

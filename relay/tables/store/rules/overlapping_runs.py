@@ -15,12 +15,12 @@ import pyarrow.compute as pc
 
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
-from relay.model.kinds.registry import BOOK, TICK
+from relay.model.kinds.registry import BOOK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.model.sources import file_source, is_raw_source
-from relay.tables.read.matching import unambiguous_content_keys
+from relay.tables.read.matching import lacks_id, unambiguous_content_keys
 
 __all__ = [
     "RUN_GAP",
@@ -152,8 +152,7 @@ class _Side:
         self.keys = {name: rows[name].fill_null(0).to_numpy() for name in names}
         has_sequences = kind.has_state and "sequence" in rows.column_names
         self.keys["sequence"] = rows["sequence"].fill_null(0).to_numpy() if has_sequences else np.zeros(len(rows), int)
-        lacks_id = rows["exchange_trade_id"].is_null() if kind is TICK else np.full(len(rows), not kind.has_state)
-        self.keys["lacks_id"] = np.asarray(lacks_id, bool)
+        self.keys["lacks_id"] = lacks_id(kind, rows)
         files = pc.unique(rows["imported_from"]).drop_null()
         # This installation's raw messages have the feed's own times of receipt.
         foreign = files.filter(pa.array([not is_raw_source(file_source(one)) for one in files.to_pylist()], pa.bool_()))
@@ -184,8 +183,8 @@ class _TickerRuns:
         self._received = self._combined_column("received_ns")[self._firsts]
         self._offsets = self._combined_column("log_offset")[self._firsts]
         self._is_undated = (self._times == self._received) & kind.has_state
-        # Where attempts have met, ``met_copies`` has counted the rows without an id, so those that remain are new.
-        self._is_counted = self._combined_column("lacks_id")[self._firsts] & may_mix
+        # ``alike_rows`` has counted the rows without an id, so a row with the same content does not make them copies.
+        self._is_counted = self._combined_column("lacks_id")[self._firsts]
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
         self._is_copy = np.zeros(len(numbers), bool)
@@ -258,11 +257,12 @@ class _TickerRuns:
     def _may_lack(self, theirs: Any, run: slice) -> Any:
         """Return which rows of a run the rows of another may lack, although they span their time.
 
-        That is so where the other run has lost a row, and where a step of the clock has given it an earlier quote's
-        time of receipt. Only rows that can be recognized by their content are returned.
+        An exchange may leave any trade or liquidation out of one connection. A state may be lacking where the other run
+        has lost a row, and where a step of the clock has given it an earlier quote's time of receipt. Only rows that
+        can be recognized by their content are returned.
         """
         times = self._times[run]
-        may_lack = np.zeros(len(times), bool)
+        may_lack = np.full(len(times), not self._kind.has_state)
         for index in np.flatnonzero(np.diff(self._numbers[theirs]) > 1).tolist():
             may_lack |= (times > self._times[theirs[index]]) & (times < self._times[theirs[index + 1]])
         sequences = self._combined_column("sequence")[self._firsts]

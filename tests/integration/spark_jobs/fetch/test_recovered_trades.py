@@ -16,19 +16,24 @@ from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.values import Connected, Disconnected, LiveTrade, LostCause, PolledTrades, Trades
 from ingestors.feeds.kinds.builder import FeedBuilder
 from ingestors.feeds.live_market import LiveMarket
+from relay.model.evidence import UNORDERED_NUMBER
 from relay.model.kinds.registry import TICK
+from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.observability import Counters
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1 import market_pb2, work_pb2
+from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.bulk import BulkWriter
 from relay.tables.upkeep.deletion import TableDeleter
 from relay_client.stored.tick_flows import completeness_by_ticker
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.sink.tick_writers import TICK_WRITERS
 from spark_jobs.ticks.checks import messages_of
+from tests.integration.spark_jobs.imports.test_overlapping_attempts import with_column
 from tests.support.exchanges.archives import ArchiveLake, S
 from tests.support.feeds.in_memory import NullForwarder, NullSink
 from tests.support.seeds import seeds
@@ -152,6 +157,11 @@ class World(NullSink, NullForwarder):
     def missing(self, *, until_ns=0):
         within = Range(self.trades[0].time_ns + MS, until_ns or self.trades[-1].time_ns)
         return self.lake.missing(TICKER, "tick", within)
+
+    def unordered_times(self):
+        with closing(open_tables(self.lake.settings.tables())) as tables:
+            spans = tables.read_spans(TICK, TICKER, within=Range(0, 2 * self.now_ns)).to_pylist()
+        return [span["start_ns"] for span in spans if span["last_number"] == UNORDERED_NUMBER]
 
     def lost_in_complete_time(self):
         stored = set(self.stored_ids())
@@ -451,6 +461,32 @@ def test_whatever_happens_each_delivered_trade_is_stored_once_and_no_loss_is_hid
     world.store()
     assert world.stored_ids() == sorted(world.delivered)
     assert world.lost_in_complete_time() == []
+    assert world.unordered_times() == []
+
+
+def test_a_timestamp_is_missing_if_the_feed_has_a_trade_between_two_of_a_file(lake):
+    lake.start_ns -= DAY_NS
+    world = recording(lake)
+    world.store()
+    world.trade(3)
+    first, _, third = world.trades[-3:]
+    of_file = lake.rows(TICKER, "tick")[:2]
+    changes = {
+        "time": [first.time_ns // 1_000] * 2,
+        "time_ns": [first.time_ns] * 2,
+        "trade_number": [first.time_ns // 1_000 - 10**8 + index for index in range(2)],
+        "exchange_trade_id": [first.native_id, third.native_id],
+        "imported_from": ["day.csv"] * 2,
+        "log_offset": [-1] * 2,
+    }
+    for name, values in changes.items():
+        of_file = with_column(of_file, name, values)
+    writer = BulkWriter(lake.settings.tables())
+    view = writer.view("ticks", TICKER)
+    writer.commit(view, view.write(of_file))
+    world.run(2, per_step=1)
+    world.store()
+    assert (world.stored_ids(), world.unordered_times()) == (world.true_ids(), [first.time_ns])
 
 
 @pytest.mark.parametrize("snapshot", [1, 50])

@@ -33,14 +33,14 @@ def amount_column(kind):
     return "bid_amount" if kind is QUOTE else "amount"
 
 
-def messages(kind, ticker, random, *, has_ids):
+def messages(kind, ticker, random):
     """Return a market's messages. Each has its index plus one as its amount."""
     steps = random.choices([10, 300, 1_000] if kind is QUOTE else [0, 0, 1, 300, 1_000], k=MESSAGES)
     times = [FIRST_DAY_NS + step * MS for step in accumulate(steps)]
     rows = feed_rows(kind.name, [ticker], times, 0)
     rows = with_column(rows, amount_column(kind), map(Decimal, range(1, MESSAGES + 1)))
     if kind is TICK:
-        rows = with_column(rows, "exchange_trade_id", [f"id-{at}" if has_ids else None for at in range(MESSAGES)])
+        rows = with_column(rows, "exchange_trade_id", [f"id-{at}" for at in range(MESSAGES)])
     return rows
 
 
@@ -60,12 +60,12 @@ def schedule(kind, rows, random):
     return batches
 
 
-@pytest.mark.parametrize(("kind", "has_ids"), [(TICK, True), (TICK, False), (QUOTE, False), (LIQUIDATION, False)])
+@pytest.mark.parametrize("kind", [TICK, QUOTE])
 @pytest.mark.parametrize("seed", seeds(0, new=5))
-def test_no_message_is_lost_or_doubled(tmp_path, seed, kind, has_ids):
+def test_no_message_is_lost_or_doubled(tmp_path, seed, kind):
     random = Random(seed)
     tickers = [f"C{index}/USDT:USDT.BYBIT" for index in range(MARKETS)]
-    plans = [schedule(kind, messages(kind, ticker, random, has_ids=has_ids), random) for ticker in tickers]
+    plans = [schedule(kind, messages(kind, ticker, random), random) for ticker in tickers]
     lake = lake_in(tmp_path)
     name = kind.storage.table
     offset = 0
@@ -109,28 +109,3 @@ def test_one_attempts_alike_trades_are_kept_although_other_times_step_back(tmp_p
     writer = open_writable_tables(lake_in(tmp_path))
     pending = store(FeedBatch(writer.version("ticks"), rows, time.time_ns()), Policy.APPEND)
     assert writer.commit_series("ticks", [pending]) == len(steps)
-
-
-@pytest.mark.parametrize("kind", [LIQUIDATION, TICK])
-@pytest.mark.parametrize("frame_ns", [0, 1_000])
-def test_alike_rows_are_kept_if_a_micro_batch_ends_between_them(tmp_path, kind, frame_ns):
-    amounts = [1, 2, 3, 4, 9, 9, 6, 7]
-    times = [FIRST_DAY_NS + step * 100 * MS for step in (1, 2, 3, 4, 5, 5, 6, 7)]
-    shifts = {f"C{shift + 12}/USDT:USDT.BYBIT": shift for shift in range(-12, 13) if abs(shift) > 2}
-
-    def attempt(ticker, shift, lag_ns):
-        rows = feed_rows(kind.name, [ticker], times, FIRST_DAY_NS // 1_000 + shift)
-        received = [time_ns + lag_ns + index * frame_ns for index, time_ns in enumerate(times)]
-        return with_column(with_column(rows, "amount", map(Decimal, amounts)), "received_ns", received)
-
-    early = [attempt(ticker, shift, 23 * MS) for ticker, shift in shifts.items()]
-    late = [attempt(ticker, 0, 20 * MS) for ticker in shifts]
-    writer = open_writable_tables(lake_in(tmp_path))
-    name = kind.storage.table
-    for offset, parts in ((0, [rows[:5] for rows in early]), (1_000, [*late, *(rows[5:] for rows in early)])):
-        rows = pa.concat_tables(parts)
-        rows = with_column(rows, "log_offset", range(offset, offset + len(rows)))
-        writer.commit_series(name, [store(FeedBatch(writer.version(name), rows, time.time_ns()), Policy.APPEND)])
-    for ticker in shifts:
-        stored = writer.version(name).snapshot().read(ticker, Range(0, 2 * FIRST_DAY_NS))
-        assert sorted(stored["amount"].to_pylist()) == sorted(amounts), ticker

@@ -143,6 +143,18 @@ def test_states_that_cannot_be_matched_are_left_to_the_successor_while_the_old_a
     assert (len(sink.rows), len(sink.proved())) == (501, 2)
 
 
+def test_a_trade_that_the_exchange_has_left_out_of_the_newer_connection_is_kept_from_the_older_one():
+    times = every(100 * MS, 50)
+    newer = run_of("tick", times, 10)
+    is_delivered = pc.not_equal(newer["sequence"], 30)
+    place = newer.schema.get_field_index("trade_number")
+    newer = newer.filter(is_delivered).set_column(place, newer.schema.field(place), newer["trade_number"][:-1])
+    sink = Sink("tick")
+    sink.take(newer)
+    sink.take(run_of("tick", times))
+    assert sink.sequences() == list(range(50))
+
+
 def test_a_row_that_only_one_connection_had_costs_no_more_than_its_own_moment():
     numbers = [*range(2 * 10**15, 2 * 10**15 + 100), 10**15]
     rows = pa.table({"number": numbers, "time_ns": [*every(S, 100), START + 10 * S + 1]})
