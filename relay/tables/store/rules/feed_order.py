@@ -48,6 +48,8 @@ def unordered_feed_times(delivered: pa.Table, written: pa.Table, stored: pa.Tabl
     offered = _by_time(delivered, shared_ns, is_of_feed=True)
     new = _by_time(written, shared_ns, is_of_feed=True)
     old = _by_time(stored, shared_ns, is_of_feed=~is_second)
+    stored_runs = [runs[number] for number in stored["trade_number"].to_pylist()]
+    last_ns = dict(sorted(zip(stored_runs, stored_ns.tolist(), strict=True)))
     delivered_numbers = set(delivered["trade_number"].to_pylist())
     found = []
     for time_ns in shared_ns.tolist():
@@ -58,7 +60,13 @@ def unordered_feed_times(delivered: pa.Table, written: pa.Table, stored: pa.Tabl
         for sequence in _consecutive(known):
             first = sequence[0]
             may_follow_copies = first.feed_number in added and first.feed_number - 1 not in delivered_numbers
-            if not _has_order(sequence, table, runs) or (may_follow_copies and _precedes_unseen(sequence, table)):
+            unseen = _unseen(sequence, table)
+            # An earlier micro-batch may have dropped the feed's copy of an unseen trade, which would then belong first.
+            is_unknown = may_follow_copies and any(trade.number > _number_of(first, table) for trade in unseen)
+            if any(trade.feed_number in added for trade in sequence):
+                # A run that goes on has left the added trade out, so neither source has both.
+                is_unknown |= any(last_ns[runs[trade.number]] > time_ns for trade in unseen)
+            if is_unknown or not _has_order(sequence, table, runs):
                 found.append(time_ns)
                 break
     return found
@@ -106,11 +114,11 @@ def _has_order(sequence: Sequence[_Trade], table: Sequence[_Trade], runs: dict[i
     return True
 
 
-def _precedes_unseen(sequence: Sequence[_Trade], table: Sequence[_Trade]) -> bool:
-    """Return whether a sequence's first trade is stored before another source's trade that the sequence lacks.
-
-    An earlier micro-batch may have dropped the feed's copy of that trade, which would then belong first.
-    """
+def _unseen(sequence: Sequence[_Trade], table: Sequence[_Trade]) -> list[_Trade]:
+    """Return the other source's trades that a sequence lacks."""
     contents = {trade.content for trade in sequence}
-    number = min(trade.number for trade in table if trade.feed_number == sequence[0].feed_number)
-    return any(trade.number > number and not trade.is_of_feed and trade.content not in contents for trade in table)
+    return [trade for trade in table if not trade.is_of_feed and trade.content not in contents]
+
+
+def _number_of(added: _Trade, table: Sequence[_Trade]) -> int:
+    return min(trade.number for trade in table if trade.feed_number == added.feed_number)

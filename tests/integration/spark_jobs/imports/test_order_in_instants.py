@@ -207,6 +207,13 @@ def test_a_timestamp_is_missing_if_a_waiting_trade_belongs_between_fetched_ones(
     assert missing_of(ours) == [Range(at(2), at(2) + 1)]
 
 
+def test_a_timestamp_is_missing_if_a_waiting_feed_ends_with_the_trade_that_a_fetch_lacks(ours):
+    fetch(ours, recorded(BYBIT, TIMES, [[0, 2, 3, 4]]))
+    own = recorded(BYBIT, TIMES, [range(2)])
+    sink(ours, [with_column(own, "trade_number", own["trade_number"].to_numpy() + 10**8)])
+    assert (sorted(stored_ids(ours)), missing_of(ours)) == (list("01234"), [Range(at(2), at(2) + 1)])
+
+
 def test_a_repeated_record_marks_no_timestamp_whose_order_is_right(ours):
     own = recorded(BYBIT, TIMES, [range(5)])
     sink(ours, [own[:2]])
