@@ -137,9 +137,12 @@ class HistoryChecks:
     async def periods(self) -> FindingStatus:
         """Check each period once, for an adapter that gets its periods from a library's tables."""
         unusable = []
+        # An exchange may omit the seconds without trades, so those periods are asked for a minute that had some.
+        ends_ns = (start_ns + self._period * SECOND_NS for start_ns, bar in self._bars.items() if bar.volume)
+        traded_until_ns = max((end_ns for end_ns in ends_ns if end_ns <= self._now_ns), default=self._now_ns)
         for period in self._periods:
             try:
-                placed = await self._fetch_bar_page(period, self._now_ns)
+                placed = await self._fetch_bar_page(period, traded_until_ns if period < 60 else self._now_ns)
             except ExchangeError as error:
                 if error.outcome.kind is not OutcomeKind.BAD_INTERVAL:
                     raise
