@@ -64,8 +64,9 @@ def unordered_feed_times(delivered: pa.Table, written: pa.Table, stored: pa.Tabl
             # An earlier micro-batch may have dropped the feed's copy of an unseen trade, which would then belong first.
             is_unknown = may_follow_copies and any(trade.number > _number_of(first, table) for trade in unseen)
             if any(trade.feed_number in added for trade in sequence):
-                # A run that goes on has left the added trade out, so neither source has both.
-                is_unknown |= any(last_ns[runs[trade.number]] > time_ns for trade in unseen)
+                # A source that goes on has left the other's trade out, so neither has both.
+                is_whole = {first.feed_number - 1, sequence[-1].feed_number + 1} <= delivered_numbers
+                is_unknown |= any(is_whole or last_ns[runs[trade.number]] > time_ns for trade in unseen)
             if is_unknown or not _has_order(sequence, table, runs):
                 found.append(time_ns)
                 break

@@ -94,6 +94,7 @@ def test_a_complete_instant_has_the_order_of_the_exchange(ours, tmp_path, seed, 
     tickers = [f"C{index}/USDT.BYBIT" for index in range(MARKETS)]
     batches = [[], [], []]
     copies = []
+    sources = {}
     for ticker in tickers:
         times = [at(0) + step * MS for step in accumulate(random.choices([0, 0, 0, 1, 300], k=TRADES))]
         our_runs = runs_with_outages(random)
@@ -102,6 +103,7 @@ def test_a_complete_instant_has_the_order_of_the_exchange(ours, tmp_path, seed, 
             our_runs = without_some(our_runs, random)
         if leaves_out == "theirs":
             their_runs = without_some(their_runs, random)
+        sources[ticker] = [*our_runs, *their_runs]
         own = recorded(ticker, times, our_runs)
         cuts = [len(own)] * 2 if case == "stored" else sorted(random.choices(range(len(own) + 1), k=2))
         for batch, (start, stop) in zip(batches, pairwise([0, *cuts, len(own)]), strict=True):
@@ -121,8 +123,11 @@ def test_a_complete_instant_has_the_order_of_the_exchange(ours, tmp_path, seed, 
             if intersect(Range(time_ns, time_ns + 1), missing):
                 continue
             rows = list(instant)
-            places = [int(row["price"]) for row in rows]
-            assert places == sorted(set(places)), ticker
+            places = [int(row["price"]) - 100 for row in rows]
+            # If a socket has left trades out, there may be two whose order no source has.
+            for known in [places] if leaves_out == "nobody" else sources[ticker]:
+                compared = [place for place in places if place in known]
+                assert compared == sorted(set(compared)), ticker
             mixed += len({row["imported_from"] for row in rows}) > 1
     assert mixed, "no complete timestamp has trades of both sources"
 
@@ -212,6 +217,14 @@ def test_a_timestamp_is_missing_if_a_waiting_feed_ends_with_the_trade_that_a_fet
     own = recorded(BYBIT, TIMES, [range(2)])
     sink(ours, [with_column(own, "trade_number", own["trade_number"].to_numpy() + 10**8)])
     assert (sorted(stored_ids(ours)), missing_of(ours)) == (list("01234"), [Range(at(2), at(2) + 1)])
+
+
+def test_a_timestamp_is_missing_if_a_waiting_feed_lacks_the_only_trade_that_a_fill_has_of_it(ours, tmp_path):
+    theirs = Installation(tmp_path / "theirs")
+    sink(theirs, [recorded(BYBIT, TIMES, [[3]])])
+    ours.fill(theirs.data)
+    sink(ours, [recorded(BYBIT, TIMES, [[0, 1, 2, 4]])])
+    assert (sorted(stored_ids(ours)), marked_times(ours, BYBIT)) == (list("01234"), [at(2)])
 
 
 def test_a_repeated_record_marks_no_timestamp_whose_order_is_right(ours):
