@@ -13,6 +13,7 @@ from benchmarks.processes import ROOT
 __all__ = ["RELEASE", "install_release", "unpack_source"]
 
 RELEASE = "21da617"
+_TRUST_STORE = Path("/etc/ssl/certs/java/cacerts")
 
 
 def unpack_source(folder: Path, commit: str) -> bool:
@@ -49,7 +50,11 @@ def install_release(folder: Path, commit: str = RELEASE, *, with_accelerator: bo
     if with_accelerator:
         packages.append(_accelerator_wheel(source, commit))
     subprocess.run([tools / "uv", "pip", "install", *options, *packages], env=os.environ | path, check=True)
-    return {"PYTHONPATH": str(site), "PYTHONSAFEPATH": "1"}
+    environment = {"PYTHONPATH": str(site), "PYTHONSAFEPATH": "1"}
+    if _TRUST_STORE.exists() and "JAVA_TOOL_OPTIONS" not in os.environ:
+        # A release's packaged Java trusts only its own authorities, so it cannot fetch its jars behind a proxy.
+        environment["JAVA_TOOL_OPTIONS"] = f"-Djavax.net.ssl.trustStore={_TRUST_STORE}"
+    return environment
 
 
 def _accelerator_wheel(source: Path, commit: str) -> Path:
