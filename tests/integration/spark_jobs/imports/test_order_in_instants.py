@@ -16,6 +16,7 @@ from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.rows.spans import spans_table
 from relay.tables.store.batches import FeedBatch, FetchBatch
 from relay.tables.store.commit import commit_spans_around
+from relay.tables.store.rules.met_copies import MOVE
 from relay.tables.store.write import Policy, store
 from relay_client.cli.data import command as data
 from spark_jobs.imports.cli import command
@@ -225,6 +226,24 @@ def test_a_timestamp_is_missing_if_a_waiting_feed_lacks_the_only_trade_that_a_fi
     ours.fill(theirs.data)
     sink(ours, [recorded(BYBIT, TIMES, [[0, 1, 2, 4]])])
     assert (sorted(stored_ids(ours)), marked_times(ours, BYBIT)) == (list("01234"), [at(2)])
+
+
+def test_a_complete_timestamp_is_missing_once_a_fill_adds_a_trade_whose_place_no_source_has(ours, tmp_path):
+    theirs = Installation(tmp_path / "theirs")
+    times = [at(2) + step * MS for step in (-1, 0, 0, 0, 1, 2, 3)]
+    sink(ours, [recorded(BYBIT, times, [[0, 1, 2, 4, 5]])])
+    sink(theirs, [recorded(BYBIT, times, [range(3, 7)])])
+    assert is_complete(ours, at(2))
+    ours.fill(theirs.data)
+    assert (sorted(stored_ids(ours)), is_complete(ours, at(2))) == (list("0123456"), False)
+
+
+@pytest.mark.parametrize(("lowered_by", "is_marked"), [(0, False), (MOVE, True)])
+def test_a_run_keeps_its_own_order_unless_its_numbers_were_moved(ours, lowered_by, is_marked):
+    own = recorded(BYBIT, TIMES, [[0, 3, 1, 2, 4]])
+    sink(ours, [with_column(own, "trade_number", own["trade_number"].to_numpy() - lowered_by)])
+    fetch(ours, recorded(BYBIT, TIMES, [range(5)]))
+    assert (stored_ids(ours), marked_times(ours, BYBIT)) == ("03124", [at(2)] * is_marked)
 
 
 def test_a_repeated_record_marks_no_timestamp_whose_order_is_right(ours):

@@ -1,10 +1,13 @@
 """Two attempts number one message without an id far apart, whenever each of them began."""
 
+from types import SimpleNamespace
+
 from hypothesis import given
 from hypothesis import strategies as st
 
 from ingestors.feeds.engine.first_numbers import first_number_without_id
 from ingestors.feeds.engine.local_numbers import LocalNumbering
+from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.values import LiveTrade
 
 T0_US = 1_750_000_000_000_000
@@ -26,3 +29,10 @@ def test_only_a_trade_without_an_id_begins_its_run_in_the_slot_of_its_attempt():
 
     assert [first_number(attempt, "a") for attempt in (1, 2)] == [T0_US] * 2
     assert [first_number(attempt, "") for attempt in (1, 2)] == [T0_US + 2_000, T0_US + 4_000]
+
+
+def test_a_run_of_liquidations_begins_in_the_slot_of_its_attempt():
+    quiet = SimpleNamespace(on_live=lambda *_: None)
+    message = SimpleNamespace(timestamp=T0_US * 1_000, received_at=T0_US * 1_000)
+    Numbering(SimpleNamespace(carries_states=False), quiet, 3).number(message, (T0_US + 7) * 1_000)
+    assert message.number == T0_US + 6_000
