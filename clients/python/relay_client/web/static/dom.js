@@ -96,6 +96,26 @@ export async function poll(source, seconds, action) {
   setTimeout(() => poll(source, seconds, action), pause * 1000);
 }
 
+/**
+ * Returns a function that takes ways to draw one thing, and runs only the last before each frame.
+ * A page that draws every message falls ever further behind on a slow machine, and then no longer answers clicks.
+ */
+export function oncePerFrame() {
+  /** @type {(() => void) | undefined} */
+  let waiting;
+
+  function run() {
+    const draw = waiting;
+    waiting = undefined;
+    draw?.();
+  }
+
+  return (/** @type {() => void} */ draw) => {
+    if (!waiting) requestAnimationFrame(run);
+    waiting = draw;
+  };
+}
+
 /** @param {string} id @param {() => Promise<void>} action */
 export function onSubmit(id, action) {
   byId(id).addEventListener("submit", (event) => {

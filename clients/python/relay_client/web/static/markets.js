@@ -3,7 +3,7 @@ import { get } from "./api.js";
 import { Chart } from "./markets/chart.js";
 import { offerCode } from "./markets/chart-code.js";
 import { Cursor } from "./markets/cursor.js";
-import { attempt, byId, field, link, notify, onSubmit, patch, poll } from "./dom.js";
+import { attempt, byId, field, link, notify, oncePerFrame, onSubmit, patch, poll } from "./dom.js";
 import { offerDownload } from "./downloads.js";
 import { showFeed } from "./markets/feed.js";
 import { mayUse, showFinder } from "./markets/finder.js";
@@ -52,6 +52,7 @@ export function show(session) {
   const series = new Series(period || 60);
   const loader = new Loader(ticker, series, at ? secondsOf(at) + LATER_BARS * series.period : Infinity, draw);
   const strip = () => series.buckets.length && drawStrip(chart, (run) => attempt("fetch", () => loader.fetch(run.from, run.to)));
+  const inNextFrame = oncePerFrame();
   let hasFeed = false;
   showControls(series, at);
   chart = new Chart(series);
@@ -82,7 +83,7 @@ export function show(session) {
   /** @param {Bar} bar */
   function onBar(bar) {
     series.addLive(bar);
-    draw();
+    inNextFrame(draw);
   }
 
   document.title = `${ticker} · Market Relay`;

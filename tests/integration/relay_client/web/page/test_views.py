@@ -1,11 +1,13 @@
 """The data, triggers and system views in headless Chromium, and the page's own logic."""
 
+import json
 import re
 
 from playwright.sync_api import expect
 
 from relay.protocol.v1.fetch_pb2 import FetchReply, FetchState
 from tests.support.client_world import BTC
+from tests.support.web import until
 
 
 def call(page, module, name, *arguments):
@@ -106,6 +108,23 @@ def test_without_a_platform_the_system_view_claims_no_health_and_has_the_archive
     stopped = {"lag": [{"topic": "market-tick", "is_running": False}], "disk_warning": "the disk is full"}
     assert call(page, "system", "verdictOf", report | stopped) == ["No job reads market-tick. The disk is full", "down"]
     assert call(page, "system", "verdictOf", report | {"exchanges": [{"down": 2, "reasons": []}]})[1] == "warn"
+
+
+def test_a_backlog_of_live_bars_is_drawn_once(page):
+    sockets = []
+    page.route_web_socket(re.compile("ohlc"), lambda socket: sockets.append(socket))
+    page.goto(f"/markets?ticker={BTC}&period=1m&fetch=false")
+    until(page, lambda: sockets, "the page's subscription")
+    page.evaluate("""import('/static/markets.js').then(({chart}) => {
+        const draw = chart.draw.bind(chart);
+        window.closes = new Set();
+        chart.draw = () => (closes.add(chart.series.buckets.findLast(({bar}) => bar)?.bar.close), draw());
+    })""")
+    start = page.evaluate("new Date().toISOString().slice(0, 16) + ':00Z'")
+    bar = {"type": "bar", "start": start, "open": "1", "high": "50", "low": "1", "volume": "1", "revision": 0}
+    sockets[-1].send(json.dumps([bar | {"close": str(close)} for close in range(1, 51)]))
+    expect(page.locator("#values")).to_contain_text("C 50")
+    assert page.evaluate("[...closes].filter(Boolean)") == ["50"]
 
 
 def test_times_are_read_exactly_and_in_the_chosen_zone(page):

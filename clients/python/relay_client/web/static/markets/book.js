@@ -1,6 +1,6 @@
 // The order book as a ladder and a depth chart, a contract's state, and their live feeds.
 import { get, OFFLINE, subscribe } from "../api.js";
-import { attempt, byId, fillFigures } from "../dom.js";
+import { attempt, byId, fillFigures, oncePerFrame } from "../dom.js";
 import { Ladder } from "./ladder.js";
 import { amounts, grouped, percent, prices } from "../numbers.js";
 import { area } from "../plot.js";
@@ -27,13 +27,14 @@ export class BookPanel {
 export function showBook(ticker, onLiquidation) {
   const depthTopic = `${ticker}|depth:100:1000`;
   const panel = new BookPanel();
-  const clear = (/** @type {string} */ reason) => panel.clear(reason);
+  const inNextFrame = oncePerFrame();
+  const clear = (/** @type {string} */ reason) => inNextFrame(() => panel.clear(reason));
   /** What a contract's amounts count, such as "0.01 BTC". @type {string | undefined} */
   let unit;
 
   /** @param {Update} update */
   function apply(update) {
-    if (update.type === "book") panel.draw(update);
+    if (update.type === "book") inNextFrame(() => panel.draw(update));
     else if (update.type === "derivative") drawState(update, unit);
     else if (update.type === "liquidation") onLiquidation(update);
     else if (update.type === "book_unavailable") clear(`Unavailable: ${update.reason}`);

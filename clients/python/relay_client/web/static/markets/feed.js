@@ -57,7 +57,7 @@ export function showFeed(ticker, period, onBar, onInterruption) {
   /** @param {Liquidation} liquidation */
   function onLiquidation(liquidation) {
     tape.push({ trade_id: `${liquidation.time} ${liquidation.price} ${liquidation.amount}`, ...asTrade(liquidation) });
-    drawTape();
+    drawTapeSoon();
   }
 
   /** @param {Update} update */
@@ -74,7 +74,11 @@ export function showFeed(ticker, period, onBar, onInterruption) {
   /** @param {Update[]} updates */
   function onUpdates(updates) {
     updates.forEach(apply);
-    if (!updates.length || isDue) return;
+    if (updates.length) drawTapeSoon();
+  }
+
+  function drawTapeSoon() {
+    if (isDue) return;
     isDue = true;
     setTimeout(() => {
       isDue = false;
