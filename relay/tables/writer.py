@@ -57,7 +57,7 @@ from relay.tables.schema import (
 )
 from relay.tables.store.batches import FeedBatch, StaleBatch
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY, warehouse_properties
-from relay.tables.store.pending import TAKEN_FROM_PREFIX, PendingWrite
+from relay.tables.store.pending import PendingWrite
 from relay.tables.store.table_version import TableVersion
 from relay.tables.store.write import Policy, store
 
@@ -274,12 +274,12 @@ class TableWriter:
                 is_stale = True
                 current = self._version(name, table)
                 parts[:] = [store(StaleBatch(current, part), Policy.APPEND) for part in parts]
-            taken = {TAKEN_FROM_PREFIX + ticker: one for part in parts for ticker, one in part.taken_from.items()}
+            changed = {key: text for part in parts for key, text in part.table_properties().items()}
             FileChange(file for part in parts for file in part.files).commit(
                 table,
                 kept,
-                properties={key: str(number) for key, number in taken.items() if number is not None},
-                unset=[key for key, number in taken.items() if number is None],
+                properties={key: text for key, text in changed.items() if text is not None},
+                unset=[key for key, text in changed.items() if text is None],
             )
 
         self._commit(name, commit)

@@ -15,6 +15,7 @@ from relay.tables.store.extents import Extent
 
 __all__ = [
     "ADDED",
+    "DROPPED_COPIES_PREFIX",
     "KEPT",
     "REPLACED",
     "TAKEN_FROM_PREFIX",
@@ -36,6 +37,8 @@ class IncompatibleRowsError(Exception):
 
 TAKEN_FROM_PREFIX = "market-relay.taken-from."
 """With a ticker, this names the table property for :attr:`PendingWrite.taken_from`."""
+DROPPED_COPIES_PREFIX = "market-relay.dropped-copies."
+"""With a ticker, this names the table property for :attr:`PendingWrite.dropped_copies`."""
 
 
 @dataclass(slots=True)
@@ -53,6 +56,7 @@ class PendingWrite:
             They update the next ``TableVersion``.
         taken_from: by ticker, the first number of the next stored run that a feed's run may reach, or None if it has
             passed all. The table's properties keep it, because that run's rows may lie far back in time.
+        dropped_copies: by ticker, the encoded copies that the next micro-batch must count, or None if there are none.
         fetched_ns: by ticker, when the rows were fetched; empty if they are not from a fetch.
     """
 
@@ -66,6 +70,7 @@ class PendingWrite:
     highest: dict[str, int] = field(default_factory=dict)
     contested: dict[str, int] = field(default_factory=dict)
     taken_from: dict[str, int | None] = field(default_factory=dict)
+    dropped_copies: dict[str, str | None] = field(default_factory=dict)
     fetched_ns: dict[str, int] = field(default_factory=dict)
 
     @classmethod
@@ -88,7 +93,13 @@ class PendingWrite:
         self.highest |= other.highest
         self.contested |= other.contested
         self.taken_from |= other.taken_from
+        self.dropped_copies |= other.dropped_copies
         self.fetched_ns |= other.fetched_ns
+
+    def table_properties(self) -> dict[str, str | None]:
+        """Return the table properties that the commit sets, and with None those that it removes."""
+        taken = {TAKEN_FROM_PREFIX + ticker: str(one) if one else None for ticker, one in self.taken_from.items()}
+        return taken | {DROPPED_COPIES_PREFIX + ticker: text for ticker, text in self.dropped_copies.items()}
 
 
 class MatchedRows(NamedTuple):

@@ -15,9 +15,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.kinds.kind import Kind
-from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.kinds.matching import RECEIPT_LAG_NS, TIME_STEP_NS
 from relay.model.kinds.registry import TICK
-from relay.model.kinds.tick.matching import is_local
+from relay.model.kinds.tick.matching import is_local, time_steps_ns
 from relay.model.ranges import Range
 from relay.tables.read.matching import lacks_id, unambiguous_content_keys
 from relay.tables.store.rules.met_copies import instant_groups
@@ -25,17 +25,18 @@ from relay.tables.store.rules.overlapping_runs import indices_by_ticker, interru
 from relay.tables.store.rules.taken_numbers import with_feed_numbers
 from relay.tables.store.table_version import TableVersion
 
-__all__ = ["surplus_mask"]
+__all__ = ["DISORDER_ROWS", "counted_content_keys", "surplus_mask"]
 
-_DISORDER_ROWS = 500
+DISORDER_ROWS = 500
 """How many rows of other timestamps one attempt may number between two rows of a timestamp."""
 
 
-def surplus_mask(rows: pa.Table, kind: Kind, table: TableVersion, *, before_ns: int) -> Any:
+def surplus_mask(rows: pa.Table, kind: Kind, table: TableVersion, *, before_ns: int, is_earlier: Any) -> Any:
     """Return which rows have no id, and are not needed because enough alike ones are stored or offered.
 
     Args:
         before_ns: rows before this time are looked up even if they continue their run, because a file may have them.
+        is_earlier: which rows an earlier micro-batch has dropped.
     """
     is_surplus = np.zeros(len(rows), bool)
     if kind.has_state or kind.no_feed or (kind is TICK and not rows["exchange_trade_id"].null_count):
@@ -55,19 +56,29 @@ def surplus_mask(rows: pa.Table, kind: Kind, table: TableVersion, *, before_ns: 
     near = Range(max(0, times["min"] - RECEIPT_LAG_NS), times["max"] + RECEIPT_LAG_NS)
     stored = table.snapshot().read_many(list(own_places), near)
     stored_places = indices_by_ticker(stored)
-    alike = _AlikeRows(kind, stored, offered)
+    alike = _AlikeRows(kind, stored, offered, is_earlier[places])
     for ticker, own in own_places.items():
         is_surplus[places[own]] = alike.surplus_mask(stored_places.get(ticker, own[:0]), own)
     return is_surplus
 
 
+def counted_content_keys(kind: Kind, stored: pa.Table) -> pa.Array:
+    """Return the keys by which stored rows are counted. ``late_rows`` matches the files with rounded times."""
+    keys = unambiguous_content_keys(kind, stored)
+    if kind is not TICK or stored["imported_from"].null_count == len(stored):
+        return keys
+    is_rounded = (time_steps_ns(stored) > TIME_STEP_NS) & stored["imported_from"].is_valid().to_numpy()
+    return pc.if_else(is_rounded, None, keys)
+
+
 class _AlikeRows:
     """The stored rows and then the offered ones, with the numbers that their feeds have given them."""
 
-    def __init__(self, kind: Kind, stored: pa.Table, offered: pa.Table) -> None:
+    def __init__(self, kind: Kind, stored: pa.Table, offered: pa.Table, is_earlier: Any) -> None:
         sides = stored, offered
         self._stored_count = len(stored)
-        contents = pa.concat_arrays([unambiguous_content_keys(kind, side) for side in sides])
+        self._is_earlier = np.append(np.zeros(len(stored), bool), is_earlier)
+        contents = pa.concat_arrays([counted_content_keys(kind, stored), unambiguous_content_keys(kind, offered)])
         self._contents = contents.dictionary_encode().indices.fill_null(-1).to_numpy()
         number = kind.storage.number
         self._numbers = np.concatenate([with_feed_numbers(side, kind)[number].to_numpy() for side in sides])
@@ -85,7 +96,7 @@ class _AlikeRows:
         if not has_twin.any():
             return np.zeros(len(offered), bool)
         of_feeds = np.append(self._numbered_by_feeds(stored, offered), offered)
-        labels = instant_groups(self._numbers[of_feeds], self._times_ns[of_feeds], gap=_DISORDER_ROWS)
+        labels = instant_groups(self._numbers[of_feeds], self._times_ns[of_feeds], gap=DISORDER_ROWS)
         attempt_of = dict(zip(of_feeds.tolist(), labels.tolist(), strict=True))
         groups = defaultdict[int, list[int]](list)
         for index in own[has_twin].tolist():
@@ -121,7 +132,9 @@ class _AlikeRows:
         for _, attempt in sorted(attempts.items(), reverse=True):
             delivered = set(self._numbers[attempt].tolist())
             stored = {self._numbers[index] for index in attempt if index < self._stored_count}
-            kept = set(sorted(delivered - stored)[: max(0, len(delivered) - count)])
+            dropped = {self._numbers[index] for index in attempt if self._is_earlier[index]} - stored
+            preferred = [*sorted(delivered - stored - dropped), *sorted(dropped)]
+            kept = set(preferred[: max(0, len(delivered) - count)])
             count += len(kept)
             # A repeat of a stored or a kept number is left to the rule for numbers.
             kept |= stored

@@ -28,6 +28,7 @@ from relay.tables.schema import SERIES_TABLES
 from relay.tables.store.batches import FeedBatch, LateStateBatch, StaleBatch
 from relay.tables.store.pending import MatchedRows, PendingWrite
 from relay.tables.store.rules.alike_rows import surplus_mask
+from relay.tables.store.rules.dropped_copies import DroppedCopies
 from relay.tables.store.rules.feed_order import unordered_feed_times
 from relay.tables.store.rules.late_rows import find_file_copies
 from relay.tables.store.rules.late_states import without_timely_copies
@@ -53,15 +54,18 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
     def read(tickers: list[str], within: Range) -> pa.Table:
         return table.snapshot().read_many(tickers, within)
 
-    delivered = rows
+    dropped = DroppedCopies(rows, kind, table)
+    rows = delivered = dropped.rows
     before_ns = batch.late_before_ns
-    is_surplus = surplus_mask(rows, kind, table, before_ns=before_ns)
+    is_surplus = surplus_mask(rows, kind, table, before_ns=before_ns, is_earlier=dropped.is_earlier)
     copies = find_file_copies(rows, kind, table.snapshot, is_surplus, before_ns=before_ns, contested=table.contested)
     mixed = copies.stored if kind is TICK else {}
-    if copies.is_copy.any():
-        rows = rows.filter(~copies.is_copy)
+    is_copy = copies.is_copy | dropped.is_earlier
+    last_copies = dropped.changes(is_copy, copies.stored)
+    if is_copy.any():
+        rows = rows.filter(~is_copy)
     if not len(rows):
-        return MatchedRows(rows, PendingWrite(spans=_order_marks(delivered, rows, mixed)))
+        return MatchedRows(rows, PendingWrite(dropped_copies=last_copies, spans=_order_marks(delivered, rows, mixed)))
     stored = _stored_keys(table, rows, compared_columns(kind))
     rows, taken_from, taken_until, met = with_untaken_numbers(rows, kind, table, stored)
     found = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested, met=met)
@@ -69,7 +73,7 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
         batch.on_misplaced(with_feed_numbers(found.misplaced, kind))
     contested = _contested_times(table, rows, stored, found.contested)
     marks = _order_marks(delivered, found.rows, mixed)
-    pending = PendingWrite(contested=contested, taken_from=taken_from, spans=marks)
+    pending = PendingWrite(contested=contested, taken_from=taken_from, dropped_copies=last_copies, spans=marks)
     matched = _deduplicated(table, found.rows, pending, stored)
     highest = matched.pending.highest
     for ticker, number in taken_until.items():
@@ -93,14 +97,18 @@ def rematch_stale_batch(batch: StaleBatch) -> Iterator[MatchedRows]:
     """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans.
 
     Raises:
-        RetryableError: some rows now belong in the table of late states, or need a mark of their order. Only a new
-            micro-batch can write those.
+        RetryableError: some rows now belong in the table of late states, need a mark of their order, or must be
+            counted together with copies that the files lack. Only a new micro-batch can do that.
     """
     rows = batch.table.read_files(batch.written.files)
     if not batch.written.fetched_ns:
         matched = append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, TIME_NS_MAX, _repeat_micro_batch))
         if marks := [mark for mark in matched.pending.spans if mark not in batch.written.spans]:
             _repeat_micro_batch(spans_table(marks))
+        recounted = matched.pending.dropped_copies.keys() & batch.written.dropped_copies.keys()
+        if recounted and len(matched.rows) < len(rows):
+            _repeat_micro_batch(pa.table({"ticker": sorted(recounted)}))
+        matched.pending.dropped_copies |= batch.written.dropped_copies
         yield matched
     for ticker, fetched_ns in batch.written.fetched_ns.items():
         own = rows.filter(pc.equal(rows["ticker"], ticker))

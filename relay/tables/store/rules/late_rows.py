@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
 from relay.model.kinds.tick.matching import is_local
+from relay.model.periods import MINUTE_NS
 from relay.tables.read.matching import (
     is_of_second_source,
     lacks_id,
@@ -24,6 +25,9 @@ from relay.tables.read.matching import (
     unambiguous_content_keys,
 )
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.store.rules.alike_rows import counted_content_keys
+from relay.tables.store.rules.met_copies import message_keys
+from relay.tables.store.rules.taken_numbers import with_feed_numbers
 
 __all__ = ["FileCopies", "find_file_copies"]
 
@@ -47,6 +51,7 @@ def find_file_copies(
     """Find the rows that are stored from a file or a fetch. To save reads, only those before a time are checked.
 
     Args:
+        rows: the copies that an earlier micro-batch has dropped come first, so that they keep their matches.
         is_surplus: which rows ``alike_rows`` has found to be copies. They count as such here too.
         contested: by ticker, a later time up to which a feed's page may have brought its trades.
     """
@@ -68,26 +73,48 @@ def find_file_copies(
     mixed = {}
     for ticker in pc.unique(tickers).to_pylist():
         own = places[pc.equal(tickers, ticker).to_numpy()]
-        near = read_nearby_stored_rows(stored, kind, rows.select(["ticker", "time_ns"]).take(own))
-        of_files = near.filter(is_of_second_source(near))
-        if len(of_files):
+        times_ns = rows["time_ns"].take(own).to_numpy()
+        # A file of trades may give only the minute.
+        edges_ns = [times_ns.min() // MINUTE_NS * MINUTE_NS if kind is TICK else times_ns.min(), times_ns.max()]
+        near = read_nearby_stored_rows(stored, kind, pa.table({"ticker": [ticker] * 2, "time_ns": edges_ns}))
+        if is_of_second_source(near).any():
             mixed[ticker] = near
             own = own[~is_surplus[own]]
-            is_copy[own] = _is_among(kind, rows.take(own), of_files)
+            is_copy[own] = _is_among(kind, rows.take(own), near)
     return FileCopies(is_copy, mixed)
 
 
-def _is_among(kind: Kind, rows: pa.Table, of_files: pa.Table) -> Any:
-    """Match rows one for one. The log may hold a record twice, and two attempts may give two rows one number."""
-    if not len(rows):
-        return np.zeros(0, bool)
-    contents = unambiguous_content_keys(kind, rows)
-    codes = contents.dictionary_encode().indices.fill_null(-1).to_numpy()
-    identities = np.column_stack([rows[kind.storage.number].to_numpy(), codes])
-    _, firsts, places = np.unique(identities, axis=0, return_index=True, return_inverse=True)
-    is_copy = match_rows(kind, rows.take(firsts), of_files).is_stored[places]
+def _is_among(kind: Kind, rows: pa.Table, near: pa.Table) -> Any:
+    """Match messages one for one, in the order of the rows.
+
+    The log may hold a record twice, and two attempts may both deliver a message. A message that is stored from a feed
+    is left to the other rules, because it would use up the match of an alike one.
+    """
+    is_copy = np.zeros(len(rows), bool)
+    is_second = is_of_second_source(near)
+    of_files = near.filter(is_second)
+    of_feeds = near.filter(~is_second)
+    codes = _message_codes(kind, pa.concat_tables([rows, with_feed_numbers(of_feeds, kind).cast(rows.schema)]))
+    new = np.flatnonzero(~np.isin(codes[: len(rows)], codes[len(rows) :]))
+    if not len(new):
+        return is_copy
+    firsts = new[np.sort(np.unique(codes[new], return_index=True)[1])]
+    is_matched = match_rows(kind, rows.take(firsts), of_files).is_stored
+    is_copy = np.isin(codes[: len(rows)], codes[firsts[is_matched]])
     if (is_counted := lacks_id(kind, rows) & is_copy).any():
         # ``alike_rows`` has left a row with the same content only if its feed has more of them.
-        has_twin = pc.is_in(contents, unambiguous_content_keys(kind, of_files), skip_nulls=True)
+        has_twin = pc.is_in(unambiguous_content_keys(kind, rows), counted_content_keys(kind, of_files), skip_nulls=True)
         is_copy &= ~(is_counted & np.asarray(has_twin))
     return is_copy
+
+
+def _message_codes(kind: Kind, rows: pa.Table) -> Any:
+    """Return a number for each of a feed's rows, which the rows of one message share."""
+    contents = unambiguous_content_keys(kind, rows).dictionary_encode().indices.fill_null(-1).to_numpy()
+    numbers = rows[kind.storage.number].to_numpy().copy()
+    _, inverse, counts = np.unique(contents, return_inverse=True, return_counts=True)
+    twins = np.flatnonzero((counts[inverse] > 1) & ~lacks_id(kind, rows))
+    firsts: dict[str | None, int] = {}
+    for index, key in zip(twins.tolist(), message_keys(kind, rows.take(twins)), strict=True):
+        numbers[index] = firsts.setdefault(key, numbers[index])
+    return np.unique(np.column_stack([numbers, contents]), axis=0, return_inverse=True)[1]

@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from relay.model.kinds.kind import Kind
 from relay.tables.read.matching import lacks_id, unambiguous_content_keys
 
-__all__ = ["MOVE", "copy_mask", "instant_groups"]
+__all__ = ["MOVE", "copy_mask", "instant_groups", "message_keys"]
 
 MOVE = 2 * 10**14
 """By how much a taken number is lowered. As microseconds, this is six years, so no run of the same time is that low."""
@@ -27,7 +27,7 @@ def copy_mask(kind: Kind, stored: pa.Table, offered: pa.Table) -> Any:
 
     Of two offered ones, that with the higher number is kept, as the rule for overlapping runs does.
     """
-    keys = _identities(kind, pa.concat_tables([stored, offered]))
+    keys = message_keys(kind, pa.concat_tables([stored, offered]))
     seen = set(keys[: len(stored)])
     is_copy = np.zeros(len(offered), bool)
     for index in np.argsort(-offered[kind.storage.number].to_numpy(), kind="stable").tolist():
@@ -52,7 +52,7 @@ def instant_groups(numbers: Any, times: Any, *, gap: int = 1) -> Any:
     return groups
 
 
-def _identities(kind: Kind, rows: pa.Table) -> list[str | None]:
+def message_keys(kind: Kind, rows: pa.Table) -> list[str | None]:
     """Return a text for each row's message, or None if none identifies it. An attempt's alike rows are counted."""
     keys: list[str | None] = pc.if_else(lacks_id(kind, rows), None, unambiguous_content_keys(kind, rows)).to_pylist()
     numbers = rows[kind.storage.number].to_numpy()

@@ -2,6 +2,7 @@
 
 import time
 from collections import Counter
+from dataclasses import replace
 from decimal import Decimal
 from itertools import accumulate, pairwise
 from random import Random
@@ -10,11 +11,13 @@ import pyarrow as pa
 import pytest
 
 from ingestors.feeds.engine.first_numbers import first_number_without_id
+from relay.errors import RetryableError
 from relay.model.kinds.registry import LIQUIDATION, TICK
 from relay.model.ranges import Range, intersect
 from relay.tables.reader import open_tables
 from relay.tables.store.batches import FeedBatch
 from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.pending import DROPPED_COPIES_PREFIX
 from relay.tables.store.write import Policy, store
 from relay.tables.writer import open_writable_tables
 from tests.integration.spark_jobs.imports.test_overlapping_attempts import MS, with_column
@@ -57,6 +60,23 @@ def sink(lake, kind, batches, *, is_late=True):
 
 def contents(rows):
     return Counter(zip(rows["time_ns"].to_pylist(), rows["amount"].to_pylist(), strict=True))
+
+
+def stored_contents(lake, kind):
+    return contents(open_tables(lake).read_records(kind, [TICKER], within=EVERYTHING))
+
+
+def store_file(lake, kind, rows, *, first_number=FIRST_DAY_NS // 1_000 - 10**7):
+    rows = with_column(rows, "imported_from", ["day.csv"] * len(rows))
+    rows = with_column(rows, kind.storage.number, range(first_number, first_number + len(rows)))
+    writer = BulkWriter(lake)
+    view = writer.view(kind.storage.table, rows["ticker"][0].as_py())
+    writer.commit(view, view.write(with_column(rows, "log_offset", [-1] * len(rows))))
+
+
+def dropped_copies(lake, kind):
+    properties = open_writable_tables(lake).version(kind.storage.table).metadata.properties
+    return [name for name in properties if name.startswith(DROPPED_COPIES_PREFIX)]
 
 
 def in_batches(rows, random):
@@ -113,14 +133,92 @@ def test_an_attempt_that_begins_at_the_second_of_two_alike_rows_loses_neither(tm
 @pytest.mark.parametrize("attempts", [(1,), (1, 2)])
 def test_a_waiting_feed_adds_the_alike_row_that_a_file_lacks(tmp_path, kind, attempts):
     truth = messages(kind, TICKER, [FIRST_DAY_NS + step * MS for step in (4, 5, 5, 6)], [1, 9, 9, 2])
-    of_file = with_column(truth.take([0, 1, 3]), "imported_from", ["day.csv"] * 3)
-    of_file = with_column(of_file, kind.storage.number, [FIRST_DAY_NS // 1_000 - 10**7 + index for index in range(3)])
     lake = lake_in(tmp_path)
-    writer = BulkWriter(lake)
-    view = writer.view(kind.storage.table, TICKER)
-    writer.commit(view, view.write(with_column(of_file, "log_offset", [-1] * 3)))
+    store_file(lake, kind, truth.take([0, 1, 3]))
     sink(lake, kind, [[delivered(kind, truth, attempt) for attempt in attempts]])
-    assert contents(open_tables(lake).read_records(kind, [TICKER], within=EVERYTHING)) == contents(truth)
+    assert stored_contents(lake, kind) == contents(truth)
+
+
+@KINDS
+def test_a_dropped_copy_is_counted_by_the_next_micro_batch_also_after_a_restart(tmp_path, kind):
+    truth = messages(kind, TICKER, [FIRST_DAY_NS + step * MS for step in (4, 5, 5, 5, 2_000)], [1, 9, 9, 9, 2])
+    waiting = delivered(kind, truth, 1)
+    lake = lake_in(tmp_path)
+    store_file(lake, kind, truth.take([0, 1]))
+    for part in waiting[:2], waiting[1:3], waiting[3:4], waiting[4:]:
+        sink(lake, kind, [[part]])
+    assert stored_contents(lake, kind) == contents(truth)
+    assert not dropped_copies(lake, kind)
+
+
+@KINDS
+def test_the_copies_of_an_ended_attempt_are_forgotten_after_a_day(tmp_path, kind):
+    truth = messages(kind, TICKER, [FIRST_DAY_NS + step * 9_000 * MS for step in range(3)], [1, 2, 3])
+    newer = delivered(kind, truth, 2)
+    lake = lake_in(tmp_path)
+    sink(lake, kind, [[newer[:1]], [delivered(kind, truth[:1], 1)], [newer[1:2]]])
+    assert dropped_copies(lake, kind)
+
+    writer = open_writable_tables(lake)
+    table = writer.version(kind.storage.table)
+    later = table.metadata.model_copy(update={"last_updated_ms": table.metadata.last_updated_ms + 25 * 3_600_000})
+    written = store(FeedBatch(replace(table, metadata=later), newer[2:], time.time_ns()), Policy.APPEND)
+    writer.commit_series(table.name, [written])
+    assert not dropped_copies(lake, kind)
+    assert stored_contents(lake, kind) == contents(truth)
+
+
+@KINDS
+def test_an_import_before_the_sinks_commit_does_not_make_it_forget_a_copy(tmp_path, kind):
+    truth = messages(kind, TICKER, [FIRST_DAY_NS + step * MS for step in (5, 5, 9)], [9, 9, 2])
+    lake = lake_in(tmp_path)
+    store_file(lake, kind, truth[:1])
+    writer = open_writable_tables(lake)
+    name = kind.storage.table
+    written = store(FeedBatch(writer.version(name), delivered(kind, truth, 1), time.time_ns()), Policy.APPEND)
+    store_file(lake, kind, truth[2:], first_number=FIRST_DAY_NS // 1_000 - 10**6)
+    with pytest.raises(RetryableError, match="micro-batch, which is repeated"):
+        writer.commit_series(name, [written])
+    sink(lake, kind, [[delivered(kind, truth, 1)]])
+    assert stored_contents(lake, kind) == contents(truth)
+
+
+@pytest.mark.parametrize(
+    ("kind", "step_ns", "has_ids"),
+    [
+        (LIQUIDATION, MS, False),
+        *((TICK, step * MS, has_ids) for step in (1, 1_000, 60_000) for has_ids in (False, True)),
+    ],
+    ids=lambda value: getattr(value, "name", value),
+)
+@pytest.mark.parametrize("seed", seeds(0, new=5))
+def test_waiting_attempts_add_what_a_file_lacks_wherever_micro_batches_end(tmp_path, seed, kind, step_ns, has_ids):
+    """The file has no ids, and its times are rounded down to ``step_ns``. So are those of the first market's feed."""
+    random = Random(seed)
+    count = 24
+    lake = lake_in(tmp_path)
+    truths = {}
+    parts = []
+    for index in range(6):
+        ticker = f"C{index}/USDT:USDT.BYBIT"
+        offsets_ms = accumulate(random.choices([0, 0, 0, 1, step_ns // MS // 3], k=count))
+        times = [FIRST_DAY_NS + (1_001 + offset) * MS for offset in offsets_ms]
+        amounts = random.choices([1, 1, 2], k=count)
+        rounded = truths[ticker] = messages(kind, ticker, [one // step_ns * step_ns for one in times], amounts)
+        # A liquidation whose time is its time of receipt is matched by other rules.
+        of_file = with_column(rounded, "received_ns", [time_ns + MS for time_ns in times]) if index % 2 else rounded
+        store_file(lake, kind, of_file.take(sorted(random.sample(range(count), count * 2 // 3))))
+        truth = messages(kind, ticker, times, amounts) if index else rounded
+        if has_ids:
+            truth = with_column(truth, "exchange_trade_id", map(str, range(count)))
+        attempts = range(1, random.choice([2, 3]))
+        parts += [in_batches(delivered(kind, truth, one, lag_ns=one * 10 * MS), random) for one in attempts]
+    sink(lake, kind, zip(*parts, strict=True))
+
+    for ticker, truth in truths.items():
+        stored = open_tables(lake).read_records(kind, [ticker], within=EVERYTHING)
+        rounded = with_column(stored, "time_ns", stored["time_ns"].to_numpy() // step_ns * step_ns)
+        assert contents(rounded) == contents(truth), ticker
 
 
 @KINDS
