@@ -36,12 +36,12 @@ class _Copies(NamedTuple):
 
     Attributes:
         step_ns: the precision with which their times were compared.
-        since_ms: the time of the table's last commit when the newest of them was dropped.
+        since_ms: for each of them, the time of the table's last commit when it was dropped.
     """
 
     rows: pa.Table
     step_ns: int
-    since_ms: int
+    since_ms: Any
 
     @classmethod
     def decoded(cls, text: str, schema: pa.Schema) -> _Copies:
@@ -49,13 +49,24 @@ class _Copies(NamedTuple):
         columns = stated["columns"]
         nulls = [None] * len(columns["time_ns"])
         arrays = [pa.array(columns.get(one.name, nulls), pa.string()).cast(one.type) for one in schema]
-        return cls(pa.Table.from_arrays(arrays, schema=schema), stated["step_ns"], stated["since_ms"])
+        return cls(pa.Table.from_arrays(arrays, schema=schema), stated["step_ns"], np.array(stated["since_ms"]))
 
     def encoded(self) -> str:
         names = [name for name in self.rows.column_names if self.rows[name].null_count < len(self.rows)]
         columns = {name: self.rows[name].cast(pa.string()).to_pylist() for name in names}
-        stated = {"step_ns": self.step_ns, "since_ms": self.since_ms, "columns": columns}
+        stated = {"step_ns": self.step_ns, "since_ms": self.since_ms.tolist(), "columns": columns}
         return base64.b64encode(zlib.compress(json.dumps(stated).encode())).decode()
+
+    def filter(self, mask: Any) -> _Copies:
+        return _Copies(self.rows.filter(mask), self.step_ns, self.since_ms[mask])
+
+    def joined(self, new: _Copies) -> _Copies:
+        rows = pa.concat_tables([self.rows, new.rows])
+        return _Copies(rows, max(self.step_ns, new.step_ns), np.append(self.since_ms, new.since_ms))
+
+    def shares_step(self, times_ns: Any) -> Any:
+        """Return which copies may be alike to rows of some times."""
+        return np.isin(self.rows["time_ns"].to_numpy() // self.step_ns, times_ns // self.step_ns)
 
 
 class DroppedCopies:
@@ -79,9 +90,10 @@ class DroppedCopies:
         self._places = indices_by_ticker(rows) if texts else {}
         earlier = []
         for ticker in sorted(texts.keys() & self._places.keys()):
-            known = self._known[ticker] = _Copies.decoded(texts[ticker], rows.schema)
-            steps = rows["time_ns"].take(self._places[ticker]).to_numpy() // known.step_ns
-            earlier.append(known.rows.filter(np.isin(known.rows["time_ns"].to_numpy() // known.step_ns, steps)))
+            known = _Copies.decoded(texts[ticker], rows.schema)
+            is_needed = known.shares_step(rows["time_ns"].take(self._places[ticker]).to_numpy())
+            earlier.append(known.rows.filter(is_needed))
+            self._known[ticker] = known.filter(is_needed | (self._now_ms - known.since_ms <= _KEPT_MS))
         self.rows = pa.concat_tables([*earlier, rows]) if any(earlier) else rows
         self.is_earlier = np.arange(len(self.rows)) < len(self.rows) - len(rows)
 
@@ -100,8 +112,8 @@ class DroppedCopies:
         for ticker in own_places.keys() | self._known.keys():
             own = dropped.take(own_places[ticker]) if ticker in own_places else dropped[:0]
             copies = self._counted(own, stored.get(ticker))
-            if known := self._known.get(ticker):
-                changes[ticker] = self._last(ticker, self._joined(known, copies))
+            if ticker in self._known:
+                changes[ticker] = self._last(ticker, self._known[ticker].joined(copies))
             elif len(copies.rows):
                 changes[ticker] = self._last(ticker, copies)
         return changes
@@ -114,16 +126,7 @@ class DroppedCopies:
             of_files = near.filter(is_of_second_source(near))
             is_counted = is_counted | lacks_id(TICK, of_files).any()
             step_ns = int(time_steps_ns(of_files).max())
-        return _Copies(dropped.filter(is_counted), step_ns, self._now_ms)
-
-    def _joined(self, known: _Copies, new: _Copies) -> _Copies:
-        if self._now_ms - known.since_ms > _KEPT_MS:
-            steps = new.rows["time_ns"].to_numpy() // known.step_ns
-            is_needed = np.isin(known.rows["time_ns"].to_numpy() // known.step_ns, steps)
-            known = known._replace(rows=known.rows.filter(is_needed))
-        if not len(new.rows):
-            return known
-        return _Copies(pa.concat_tables([known.rows, new.rows]), max(known.step_ns, new.step_ns), new.since_ms)
+        return _Copies(dropped, step_ns, np.full(len(dropped), self._now_ms)).filter(is_counted)
 
     def _last(self, ticker: str, copies: _Copies) -> str | None:
         """Return the property for the copies whose time their attempt has not passed yet."""
@@ -137,4 +140,4 @@ class DroppedCopies:
         own = slice(len(copies.rows))
         reached_ns = times_ns[lasts][numbers[lasts].searchsorted(numbers[own])]
         is_open = times_ns[own] // copies.step_ns >= (reached_ns - DISORDER_NS) // copies.step_ns
-        return copies._replace(rows=copies.rows.filter(is_open)).encoded() if is_open.any() else None
+        return copies.filter(is_open).encoded() if is_open.any() else None

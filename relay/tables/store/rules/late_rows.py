@@ -14,14 +14,15 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import matching_of
 from relay.model.kinds.registry import TICK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range
 from relay.tables.read.matching import (
     is_of_second_source,
     lacks_id,
     match_rows,
-    read_nearby_stored_rows,
     unambiguous_content_keys,
 )
 from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -73,15 +74,22 @@ def find_file_copies(
     mixed = {}
     for ticker in pc.unique(tickers).to_pylist():
         own = places[pc.equal(tickers, ticker).to_numpy()]
-        times_ns = rows["time_ns"].take(own).to_numpy()
-        # A file of trades may give only the minute.
-        edges_ns = [times_ns.min() // MINUTE_NS * MINUTE_NS if kind is TICK else times_ns.min(), times_ns.max()]
-        near = read_nearby_stored_rows(stored, kind, pa.table({"ticker": [ticker] * 2, "time_ns": edges_ns}))
+        near = _read_near(stored, kind, ticker, rows["time_ns"].take(own).to_numpy())
         if is_of_second_source(near).any():
             mixed[ticker] = near
             own = own[~is_surplus[own]]
             is_copy[own] = _is_among(kind, rows.take(own), near)
     return FileCopies(is_copy, mixed)
+
+
+def _read_near(stored: SeriesSnapshot, kind: Kind, ticker: str, times_ns: Any) -> pa.Table:
+    """Read the rows that may match those of some times. A file of trades may give only the minute."""
+    near_ns = matching_of(kind).near_ns
+    first_ns = int(times_ns.min())
+    start_ns = first_ns - near_ns
+    minute_ns = first_ns // MINUTE_NS * MINUTE_NS if kind is TICK else first_ns
+    rows = stored.read(ticker, Range(max(0, min(start_ns, minute_ns)), int(times_ns.max()) + near_ns + 1))
+    return rows.filter((rows["time_ns"].to_numpy() >= start_ns) | rows["imported_from"].is_valid().to_numpy())
 
 
 def _is_among(kind: Kind, rows: pa.Table, near: pa.Table) -> Any:
@@ -94,7 +102,7 @@ def _is_among(kind: Kind, rows: pa.Table, near: pa.Table) -> Any:
     is_second = is_of_second_source(near)
     of_files = near.filter(is_second)
     of_feeds = near.filter(~is_second)
-    codes = _message_codes(kind, pa.concat_tables([rows, with_feed_numbers(of_feeds, kind).cast(rows.schema)]))
+    codes = _message_codes(kind, pa.concat_tables([rows, with_feed_numbers(of_feeds, kind)]))
     new = np.flatnonzero(~np.isin(codes[: len(rows)], codes[len(rows) :]))
     if not len(new):
         return is_copy

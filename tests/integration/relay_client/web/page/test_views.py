@@ -111,8 +111,11 @@ def test_without_a_platform_the_system_view_claims_no_health_and_has_the_archive
 
 
 def test_a_backlog_of_live_bars_is_drawn_once(page):
+    def accept(socket):
+        sockets.append(socket)
+
     sockets = []
-    page.route_web_socket(re.compile("ohlc"), lambda socket: sockets.append(socket))
+    page.route_web_socket(re.compile("ohlc"), accept)
     page.goto(f"/markets?ticker={BTC}&period=1m&fetch=false")
     until(page, lambda: sockets, "the page's subscription")
     page.evaluate("""import('/static/markets.js').then(({chart}) => {
