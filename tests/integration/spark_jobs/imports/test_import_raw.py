@@ -28,6 +28,7 @@ from relay.files.messages import MessageRows
 from relay.model.books.levels import PriceLevels
 from relay.model.books.stored import missing_of, read_stretches, sampled
 from relay.model.books.updates import update_pages
+from relay.model.evidence import SpanSource
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
 from relay.model.ranges import Range, describe, subtract
 from relay.model.scaled import from_scaled
@@ -37,7 +38,7 @@ from relay.protocol.v1 import work_pb2
 from relay.tables.catalog import open_catalog
 from relay.tables.reader import open_tables
 from relay.tables.rows.loss_marks import loss_row
-from relay.tables.rows.spans import spans_table
+from relay.tables.rows.spans import spans_table, unordered_row
 from relay.tables.schema import SPANS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.verify.marks import Finding, store_findings
@@ -379,6 +380,20 @@ async def sixty_trades_without_ids(tmp_path):
         async with ingestor(server, tmp_path, ticker, ["tick"]) as feed:
             await feed.flow(60)
     return ticker, [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+
+
+@in_loop
+async def test_raw_messages_do_not_mend_an_order_that_another_source_has_refuted(tmp_path, ours):
+    ticker, rows = await sixty_trades_without_ids(tmp_path)
+    wrong = rows[30] | {"price": rows[30]["price"] * 2}
+    ours.store(TICK, table(TICK, ticker, [*rows[:30], wrong, *rows[31:]]))
+    marked = Range(wrong["time_ns"], wrong["time_ns"] + 1)
+    ours.writer.merge_spans(spans_table([unordered_row(ticker, marked.start_ns, source=SpanSource.FEED)]))
+
+    again(ours, tmp_path, Range(rows[2]["time_ns"], rows[-3]["time_ns"]), "--replace", ticker=ticker)
+
+    assert wrong["price"] not in [row["price"] for row in ours.rows(TICK, ticker)]
+    assert ours.reader.missing(TICK, ticker, within=marked) == [marked]
 
 
 @in_loop

@@ -18,7 +18,7 @@ from relay.errors import RelayError, RetryableError, SettingsError, StorageError
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import PriceLevels
 from relay.model.books.validity import MUTE
-from relay.model.evidence import Span, SpanSource
+from relay.model.evidence import UNORDERED_NUMBER, Span, SpanSource
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, subtract
 from relay.observability import Counters
@@ -33,7 +33,7 @@ from relay.tables.iceberg.files import SyncedFileIO
 from relay.tables.iceberg.row_groups import row_groups
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
-from relay.tables.rows.spans import span_row, spans_table
+from relay.tables.rows.spans import span_row, spans_table, unordered_row
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.upkeep import set_aside as setting_aside
 from relay.tables.upkeep.maintenance import TableMaintenance
@@ -503,6 +503,16 @@ def test_without_its_gaps_a_feed_no_longer_vouches_for_quiet_time(lake):
     flip(stored_paths(lake.settings, "gaps")[0])
     lake.run(set_aside, "--yes")
     assert lake.reader.missing(TICK, BTC, within=after) == [after]
+
+
+def test_a_mark_of_the_order_stays_when_a_file_of_gaps_is_set_aside(lake):
+    add_ticks(lake.writer, range(10))
+    lake.writer.merge_spans(spans_table([unordered_row(BTC, at(5), source=SpanSource.FEED)]))
+    lake.writer.append("gaps", gap_rows(BTC), reached=TICKS, batch_id=0)
+    flip(stored_paths(lake.settings, "gaps")[0])
+    lake.run(set_aside, "--yes")
+    spans = lake.reader.read_spans(TICK, BTC, within=DAY).to_pylist()
+    assert [span["start_ns"] for span in spans if span["last_number"] == UNORDERED_NUMBER] == [at(5)]
 
 
 def test_in_an_object_store_damage_is_named_and_set_aside(team_tables):
