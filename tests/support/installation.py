@@ -70,6 +70,10 @@ class Installation:
             monkeypatch.setenv(name, value)
         for name in ("PYTHONPATH", "VIRTUAL_ENV"):
             monkeypatch.delenv(name, raising=False)
+        # An earlier test's Spark session has set these for the whole process.
+        for name in ("JAVA_HOME", "PYSPARK_PYTHON"):
+            if Path(os.environ.get(name, "/")).is_relative_to(ROOT):
+                monkeypatch.delenv(name)
         # The parts are started with `python -c`, which imports from the current folder first.
         monkeypatch.chdir(home)
 
