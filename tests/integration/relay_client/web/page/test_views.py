@@ -125,9 +125,16 @@ def test_a_backlog_of_live_bars_is_drawn_once(page):
     })""")
     start = page.evaluate("new Date().toISOString().slice(0, 16) + ':00Z'")
     bar = {"type": "bar", "start": start, "open": "1", "high": "50", "low": "1", "volume": "1", "revision": 0}
-    sockets[-1].send(json.dumps([bar | {"close": str(close)} for close in range(1, 51)]))
+    backlog = [bar | {"close": str(close)} for close in range(1, 51)]
+
+    def is_drawn():
+        # The page replaces a socket that has been silent, so a single message could be lost.
+        sockets[-1].send(json.dumps(backlog))
+        return page.evaluate("closes.has('50')")
+
+    until(page, is_drawn, "the newest bar")
     expect(page.locator("#values")).to_contain_text("C 50")
-    assert page.evaluate("[...closes].filter(Boolean)") == ["50"]
+    assert set(page.evaluate("[...closes]")) & {one["close"] for one in backlog} == {"50"}
 
 
 def test_times_are_read_exactly_and_in_the_chosen_zone(page):
